@@ -2,6 +2,7 @@
 //!
 //! All blocking work of a node starts here, because a simulation has only one thread.
 
+use std::any::Any;
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -9,9 +10,11 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use stator_machine::Machine;
 use stator_replicas::runtime::{Executor, WorkFailed, until};
 use stator_replicas::{Fatal, Resources};
 use stator_storage::engine::Engine;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::state::NodeState;
@@ -129,18 +132,28 @@ impl Executor for TokioExecutor {
 pub async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, WorkFailed> {
-    let running = match stator_machine::simulated() {
-        None => tokio::task::spawn_blocking(work),
-        // In a simulation, pause before and after the work, so that other tasks interleave with it
-        // as with a real thread.
-        Some(machine) => tokio::spawn(async move {
-            machine.pause().await;
-            let result = work();
-            machine.pause().await;
-            result
-        }),
+    let Some(machine) = stator_machine::simulated() else {
+        return tokio::task::spawn_blocking(work).await.map_err(|_| WorkFailed);
     };
-    running.await.map_err(|_| WorkFailed)
+    let running = simulate_thread(machine, Box::new(move || -> AnyResult { Box::new(work()) }));
+    let result = running.await.map_err(|_| WorkFailed)?;
+    result.downcast::<T>().map(|result| *result).map_err(|_| WorkFailed)
+}
+
+type AnyResult = Box<dyn Any + Send>;
+
+/// Pauses before and after the work, so that other tasks interleave with it as with a real thread.
+/// It is not generic, because tokio's code for a task is large.
+fn simulate_thread(
+    machine: Arc<dyn Machine>,
+    work: Box<dyn FnOnce() -> AnyResult + Send>,
+) -> JoinHandle<AnyResult> {
+    tokio::spawn(async move {
+        machine.pause().await;
+        let result = work();
+        machine.pause().await;
+        result
+    })
 }
 
 /// Runs blocking work on the log or the engine. The data directory stays locked until it ends, and

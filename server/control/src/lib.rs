@@ -9,7 +9,7 @@
 //!
 //! | layer | modules |
 //! |---|---|
-//! | the entry of requests | `entry`, `health`, `parts` |
+//! | the entry of requests | `entry`, `all_jobs`, `dispatch`, `health`, `parts` |
 //! | background tasks | `controller`, `upkeep`, `feeds` |
 //! | triggers | `triggers` |
 //! | who may call | `identity` |
@@ -22,6 +22,7 @@
 
 #[cfg(feature = "server")]
 pub mod activity;
+pub mod all_jobs;
 pub mod backups;
 #[cfg(feature = "server")]
 pub mod bulk;
@@ -30,6 +31,7 @@ pub mod bulk;
 pub mod bulk;
 pub mod cleanup;
 pub mod controller;
+mod dispatch;
 pub mod entry;
 #[cfg(feature = "server")]
 mod exports;

@@ -24,6 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_consensus::{GroupId, NodeId, ReplicaId};
 use stator_proto::peer::v1 as wire;
 use stator_replicas::Resources;
@@ -61,41 +62,44 @@ type LogsByGroup = BTreeMap<GroupId, Vec<wire::GroupLog>>;
 /// # Errors
 /// This node was removed, its log conflicts with that of another node, a group does not decide on
 /// its last entries, or the disk failed.
-pub async fn accept(
-    node: &Membership,
-    marker: &StaleMarker,
+pub fn accept<'a>(
+    node: &'a Membership,
+    marker: &'a StaleMarker,
     mut recovery: Recovery,
-    inventory: &Inventory,
-) -> Result<Inventory, String> {
-    let peers = node.peers.clone().ok_or("this node has no peers")?;
-    let mut answers = skip_lost_writes(node, &peers, NodeId(marker.refused_by)).await?;
-    // The repairs and the snapshots that follow may need the newer format, and the copy may be
-    // older than that format (R36).
-    if skips::old_version(&answers).is_none() {
-        raise_format(node)?;
-    }
-    answers.remove(&node.record.id);
-    let last_run = answers.values().map(|answer| answer.caller_run_number).max().unwrap_or(0);
-    let mut logs = LogsByGroup::new();
-    for log in answers.into_values().flat_map(|answer| answer.groups) {
-        logs.entry(GroupId(log.group)).or_default().push(log);
-    }
-    replaced::delete(node, &mut recovery, inventory, &logs).await?;
-    let Repairs { records, missing_groups } = plan(node, &mut recovery, logs);
-    let (dir, runs) = (node.config.data_dir.clone(), peers.clone());
-    on_storage(node, move |_| runs.runs.start_over(&dir, last_run, &missing_groups)).await?;
-    for batch in records.chunks(RECORDS_AT_ONCE) {
-        append(&node.resources.log, batch).await?;
-    }
-    let inventory =
-        on_storage(node, move |it| Inventory::take(it.engine.as_ref(), &recovery)).await?;
-    let dir = node.config.data_dir.clone();
-    on_storage(node, move |_| StaleMarker::delete(&dir)).await?;
-    tracing::warn!(
-        replicas_behind = records.iter().filter(|it| matches!(it, Record::Reset { .. })).count(),
-        "accepted the loss of data: partitions without another replica continue from the old copy"
-    );
-    Ok(inventory)
+    inventory: &'a Inventory,
+) -> BoxFuture<'a, Result<Inventory, String>> {
+    Box::pin(async move {
+        let peers = node.peers.clone().ok_or("this node has no peers")?;
+        let mut answers = skip_lost_writes(node, &peers, NodeId(marker.refused_by)).await?;
+        // The repairs and the snapshots that follow may need the newer format, and the copy may be
+        // older than that format (R36).
+        if skips::old_version(&answers).is_none() {
+            raise_format(node)?;
+        }
+        answers.remove(&node.record.id);
+        let last_run = answers.values().map(|answer| answer.caller_run_number).max().unwrap_or(0);
+        let mut logs = LogsByGroup::new();
+        for log in answers.into_values().flat_map(|answer| answer.groups) {
+            logs.entry(GroupId(log.group)).or_default().push(log);
+        }
+        replaced::delete(node, &mut recovery, inventory, &logs).await?;
+        let Repairs { records, missing_groups } = plan(node, &mut recovery, logs);
+        let (dir, runs) = (node.config.data_dir.clone(), peers.clone());
+        on_storage(node, move |_| runs.runs.start_over(&dir, last_run, &missing_groups)).await?;
+        for batch in records.chunks(RECORDS_AT_ONCE) {
+            append(&node.resources.log, batch).await?;
+        }
+        let inventory =
+            on_storage(node, move |it| Inventory::take(it.engine.as_ref(), &recovery)).await?;
+        let dir = node.config.data_dir.clone();
+        on_storage(node, move |_| StaleMarker::delete(&dir)).await?;
+        tracing::warn!(
+            replicas_behind =
+                records.iter().filter(|it| matches!(it, Record::Reset { .. })).count(),
+            "accepted the loss of data: partitions without another replica continue from the old copy"
+        );
+        Ok(inventory)
+    })
 }
 
 /// Waits until all groups that may have lost writes have skipped their indexes. Returns the logs of

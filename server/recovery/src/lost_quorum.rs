@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
 use stator_catalog::rules::Rule;
@@ -70,62 +70,73 @@ fn check_stored(is_stored: bool) -> Result<()> {
 /// # Errors
 /// One of the nodes is unknown or answers, another node does not answer, no replica of the
 /// catalog is left, or more would be lost than is accepted.
-pub async fn remove_lost_nodes(
+pub fn remove_lost_nodes(
     here: &Membership,
     request: v1::RemoveLostNodesRequest,
-) -> Result<v1::RemoveLostNodesResponse> {
-    let nodes: BTreeSet<NodeId> = request.node_ids.into_iter().map(NodeId).collect();
-    if nodes.is_empty() {
-        return Err(Error::validation("no node is given: name the nodes that are lost"));
-    }
-    let known = here.roster().nodes;
-    let is_known = |node: &NodeId| known.iter().any(|it| it.node_id == node.0);
-    if let Some(unknown) = nodes.iter().find(|node| !is_known(node)) {
-        return Err(Error::validation(format!("node {unknown} is not a member of this cluster")));
-    }
-    let (lost, others): (Vec<_>, Vec<_>) =
-        known.into_iter().partition(|node| node.removed || nodes.contains(&NodeId(node.node_id)));
-    if let Some(running) = here.status.answering_nodes(nodes.iter().copied()).await.first() {
-        return Err(Error::validation(format!(
-            "node {running} answers, so it is not lost: remove it without --lost"
-        )));
-    }
-    let ids = |nodes: &[KnownNode]| {
-        nodes.iter().map(|node| NodeId(node.node_id)).collect::<BTreeSet<_>>()
-    };
-    let removal = LostNodes { node: here, others: ids(&others), lost: ids(&lost), named: nodes };
-    let affected = removal.affected_partitions().await?;
-    if request.is_confirmed {
-        let accepted: AcceptedLosses =
-            request.accepted_losses.iter().map(|it| (it.group, it.survivor_node_id)).collect();
-        if let Some(more) = affected.iter().find(|it| !is_accepted(it, &accepted)) {
+) -> BoxFuture<'_, Result<v1::RemoveLostNodesResponse>> {
+    Box::pin(async move {
+        let nodes: BTreeSet<NodeId> = request.node_ids.into_iter().map(NodeId).collect();
+        if nodes.is_empty() {
+            return Err(Error::validation("no node is given: name the nodes that are lost"));
+        }
+        let known = here.roster().nodes;
+        let is_known = |node: &NodeId| known.iter().any(|it| it.node_id == node.0);
+        if let Some(unknown) = nodes.iter().find(|node| !is_known(node)) {
             return Err(Error::validation(format!(
-                "table {} would lose more than was confirmed, so nothing was changed",
-                more.table_name
+                "node {unknown} is not a member of this cluster"
             )));
         }
-        lost.into_iter().for_each(|node| here.record_node(KnownNode { removed: true, ..node }));
-        here.store_roster().await;
-        let deadline = Instant::now() + PATIENCE;
-        while let Err(error) = removal.restore_all(&affected).await {
-            if Instant::now() >= deadline {
-                return Err(error);
-            }
-            tokio::time::sleep(RETRY_PAUSE).await;
+        let (lost, others): (Vec<_>, Vec<_>) = known
+            .into_iter()
+            .partition(|node| node.removed || nodes.contains(&NodeId(node.node_id)));
+        if let Some(running) = here.status.answering_nodes(nodes.iter().copied()).await.first() {
+            return Err(Error::validation(format!(
+                "node {running} answers, so it is not lost: remove it without --lost"
+            )));
         }
-    }
-    Ok(v1::RemoveLostNodesResponse { partitions: affected })
+        let ids = |nodes: &[KnownNode]| {
+            nodes.iter().map(|node| NodeId(node.node_id)).collect::<BTreeSet<_>>()
+        };
+        let removal =
+            LostNodes { node: here, others: ids(&others), lost: ids(&lost), named: nodes };
+        let affected = removal.affected_partitions().await?;
+        if request.is_confirmed {
+            let accepted: AcceptedLosses =
+                request.accepted_losses.iter().map(|it| (it.group, it.survivor_node_id)).collect();
+            if let Some(more) = affected.iter().find(|it| !is_accepted(it, &accepted)) {
+                return Err(Error::validation(format!(
+                    "table {} would lose more than was confirmed, so nothing was changed",
+                    more.table_name
+                )));
+            }
+            lost.into_iter().for_each(|node| here.record_node(KnownNode { removed: true, ..node }));
+            here.store_roster().await;
+            let deadline = Instant::now() + PATIENCE;
+            while let Err(error) = removal.restore_all(&affected).await {
+                if Instant::now() >= deadline {
+                    return Err(error);
+                }
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
+        Ok(v1::RemoveLostNodesResponse { partitions: affected })
+    })
 }
 
+/// Groups with their new members.
+pub type RestoredGroups = Vec<(GroupId, Arc<Configuration>)>;
+
 /// Makes replicas on this node the only members of their groups.
-pub async fn restore_here(
+pub fn restore_here(
     here: &Membership,
     replicas: Vec<NewReplica>,
     settings: TableSettings,
     inheritance: Inheritance,
-) -> Result<Vec<(GroupId, Arc<Configuration>)>, String> {
-    raise_format(here)?;
-    here.lifecycle.restore_quorums_with(replicas, settings, inheritance).await
+) -> BoxFuture<'_, Result<RestoredGroups, String>> {
+    Box::pin(async move {
+        raise_format(here)?;
+        here.lifecycle.restore_quorums_with(replicas, settings, inheritance).await
+    })
 }
 
 /// Raises the format of the data directory before a replica skips indexes. A cluster without a

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_consensus::NodeId;
 use stator_machine::socket::Dialer;
 use stator_proto::v1;
@@ -42,29 +43,33 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// # Errors
 /// The rebuild marker cannot be read, or the operator ordered a rebuild that the other nodes cannot
 /// supply. Nothing was changed.
-pub async fn is_needed(
-    config: &NodeConfig,
-    dir: &DataDir,
-    dialer: &Dialer,
-) -> Result<bool, StartError> {
-    if dir.is_rebuilding().map_err(refused)? {
-        return Ok(true);
-    }
-    if config.rebuild_engine {
-        return others_agree(config, dir, dialer, AGREE_TIMEOUT_REBUILDING).await.map(|()| true);
-    }
-    let Some(damage) = noted_damage(&dir.engine()) else { return Ok(false) };
-    match others_agree(config, dir, dialer, AGREE_TIMEOUT).await {
-        Ok(()) => {
-            tracing::warn!(damage, "the engine is damaged: rebuilding it from the other nodes");
-            Ok(true)
+pub fn is_needed<'a>(
+    config: &'a NodeConfig,
+    dir: &'a DataDir,
+    dialer: &'a Dialer,
+) -> BoxFuture<'a, Result<bool, StartError>> {
+    Box::pin(async move {
+        if dir.is_rebuilding().map_err(refused)? {
+            return Ok(true);
         }
-        // Start with the damaged engine, because the other nodes may need its intact data.
-        Err(why) => {
-            tracing::error!(damage, %why, "the engine is damaged and cannot be rebuilt yet: starting with it");
-            Ok(false)
+        if config.rebuild_engine {
+            return others_agree(config, dir, dialer, AGREE_TIMEOUT_REBUILDING)
+                .await
+                .map(|()| true);
         }
-    }
+        let Some(damage) = noted_damage(&dir.engine()) else { return Ok(false) };
+        match others_agree(config, dir, dialer, AGREE_TIMEOUT).await {
+            Ok(()) => {
+                tracing::warn!(damage, "the engine is damaged: rebuilding it from the other nodes");
+                Ok(true)
+            }
+            // Start with the damaged engine, because the other nodes may need its intact data.
+            Err(why) => {
+                tracing::error!(damage, %why, "the engine is damaged and cannot be rebuilt yet: starting with it");
+                Ok(false)
+            }
+        }
+    })
 }
 
 /// Asks the other nodes whether they have this node's data. `rebuilding_timeout` applies while one

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_machine::random;
 use stator_server_control::membership::{JOIN_AGAIN, Membership};
 use stator_server_data::config::NodeConfig;
@@ -60,15 +61,19 @@ fn describe(dir: &Path, marker: &StaleMarker) -> String {
 
 /// Stores the new run, before the node connects to others. A node that accepts a loss of data does
 /// this later.
-pub async fn begin_run(node: &Membership, accepts_loss: bool) {
-    let Some(peers) = node.peers.clone() else { return };
-    if accepts_loss {
-        return peers.runs.enter(Phase::Recovering);
-    }
-    let dir = node.config.data_dir.clone();
-    if let Ok(Err(error)) = run_on_storage(&node.resources, move |_| peers.runs.begin(&dir)).await {
-        tracing::warn!(%error, "cannot record this run: will retry");
-    }
+pub fn begin_run(node: &Membership, accepts_loss: bool) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let Some(peers) = node.peers.clone() else { return };
+        if accepts_loss {
+            return peers.runs.enter(Phase::Recovering);
+        }
+        let dir = node.config.data_dir.clone();
+        if let Ok(Err(error)) =
+            run_on_storage(&node.resources, move |_| peers.runs.begin(&dir)).await
+        {
+            tracing::warn!(%error, "cannot record this run: will retry");
+        }
+    })
 }
 
 /// Waits until the other nodes have accepted this one or could not be reached, and then lets it
@@ -76,54 +81,62 @@ pub async fn begin_run(node: &Membership, accepts_loss: bool) {
 ///
 /// # Errors
 /// The data directory is an old copy.
-pub async fn ask_peers(node: &Membership) -> Result<(), StartError> {
-    let Some(peers) = &node.peers else { return Ok(()) };
-    // A new founder has nothing to forget, and waits for all other founders anyway.
-    if !node.must_meet() {
-        let others = peers.nodes();
-        let asked = peers.runs.wait_for(|phase| match phase {
-            Phase::Asking(asked) => others.iter().all(|other| asked.contains(other)).then_some(()),
-            _ => Some(()),
-        });
-        let _ = tokio::time::timeout(ASK_TIMEOUT, asked).await;
-    }
-    peers.begin_serving();
-    match peers.runs.phase() {
-        Phase::Refused(refusal) => Err(refused(store_refusal(node, refusal).await)),
-        _ => Ok(()),
-    }
+pub fn ask_peers(node: &Membership) -> BoxFuture<'_, Result<(), StartError>> {
+    Box::pin(async move {
+        let Some(peers) = &node.peers else { return Ok(()) };
+        // A new founder has nothing to forget, and waits for all other founders anyway.
+        if !node.must_meet() {
+            let others = peers.nodes();
+            let asked = peers.runs.wait_for(|phase| match phase {
+                Phase::Asking(asked) => {
+                    others.iter().all(|other| asked.contains(other)).then_some(())
+                }
+                _ => Some(()),
+            });
+            let _ = tokio::time::timeout(ASK_TIMEOUT, asked).await;
+        }
+        peers.begin_serving();
+        match peers.runs.phase() {
+            Phase::Refused(refusal) => Err(refused(store_refusal(node, refusal).await)),
+            _ => Ok(()),
+        }
+    })
 }
 
 /// Stores the runs regularly, and stops the node when it is refused.
-pub async fn watch(node: Arc<Membership>) {
-    let Some(peers) = &node.peers else { return std::future::pending().await };
-    loop {
-        let refusal = peers.runs.wait_for(|phase| match phase {
-            Phase::Refused(refusal) => Some(*refusal),
-            _ => None,
-        });
-        match tokio::time::timeout(STORE_EVERY, refusal).await {
-            Ok(refusal) => return node.state.fail(&store_refusal(&node, refusal).await),
-            Err(_) => store_runs(&node).await,
+pub fn watch(node: Arc<Membership>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let Some(peers) = &node.peers else { return std::future::pending().await };
+        loop {
+            let refusal = peers.runs.wait_for(|phase| match phase {
+                Phase::Refused(refusal) => Some(*refusal),
+                _ => None,
+            });
+            match tokio::time::timeout(STORE_EVERY, refusal).await {
+                Ok(refusal) => return node.state.fail(&store_refusal(&node, refusal).await),
+                Err(_) => store_runs(&node).await,
+            }
         }
-    }
+    })
 }
 
 /// Stores this node's run and those of the other nodes. A failure is no reason to stop: the node
 /// must run on a full disk.
-pub async fn store_runs(node: &Membership) {
-    let Some((peers, dir)) = node.peers.clone().zip(node.dir.as_ref()) else { return };
-    if node.state.has_joined() {
-        node.store_serving().await;
-    }
-    if peers.runs.is_stored() || !peers.runs.is_serving() {
-        return;
-    }
-    let dir = dir.path().to_owned();
-    let store = move |_: &_| peers.runs.begin(&dir).and(peers.runs.store_others(&dir));
-    if let Ok(Err(error)) = run_on_storage(&node.resources, store).await {
-        tracing::debug!(%error, "cannot store the runs of the nodes: will retry");
-    }
+pub fn store_runs(node: &Membership) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let Some((peers, dir)) = node.peers.clone().zip(node.dir.as_ref()) else { return };
+        if node.state.has_joined() {
+            node.store_serving().await;
+        }
+        if peers.runs.is_stored() || !peers.runs.is_serving() {
+            return;
+        }
+        let dir = dir.path().to_owned();
+        let store = move |_: &_| peers.runs.begin(&dir).and(peers.runs.store_others(&dir));
+        if let Ok(Err(error)) = run_on_storage(&node.resources, store).await {
+            tracing::debug!(%error, "cannot store the runs of the nodes: will retry");
+        }
+    })
 }
 
 /// Marks the data directory as refused, because the refusing node may be down at the next start.

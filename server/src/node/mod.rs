@@ -17,7 +17,6 @@ mod checksums;
 mod discovery;
 #[cfg(feature = "server")]
 pub(crate) mod fuzz;
-mod jobs;
 #[cfg(feature = "server")]
 mod listeners;
 mod loops;

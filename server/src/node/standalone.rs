@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use stator_consensus::NodeId;
 use stator_server_control::membership::own_id::NodeIdentity;
 use stator_server_data::config::{ByteSize, EngineKind, LOG_SEGMENT_MIN, NodeConfig};
@@ -52,49 +53,51 @@ impl Node {
         Self::standalone(config, in_memory, Purpose::Tests(Some(sockets))).await
     }
 
-    pub(super) async fn standalone(
+    pub(super) fn standalone(
         mut config: NodeConfig,
         in_memory: bool,
         purpose: Purpose,
-    ) -> Result<Self, StartError> {
-        if config.rebuild_engine {
-            return Err(refused(rebuild::NO_OTHER_NODE));
-        }
-        let dir = if in_memory {
-            config.engine = EngineKind::Memory;
-            config.log_segment = LOG_SEGMENT_MIN;
-            config.log_budget = config.log_budget.min(MEMORY_LOG_BUDGET);
-            None
-        } else {
-            Some(open_dir(&config).map_err(refused)?)
-        };
-        let (listens, sockets) = match purpose {
-            Purpose::Embedded => (false, None),
-            Purpose::Tests(sockets) => (true, sockets),
-        };
-        let storage: Arc<dyn Storage> =
-            if listens { Arc::new(SparseStorage) } else { Arc::new(FileStorage) };
-        let address = match &sockets {
-            Some(sockets) => config.advertised(sockets.address()?),
-            None if listens => config.advertised(config.listen),
-            None => "embedded".to_owned(),
-        };
-        let own = CatalogMember {
-            node_id: 1,
-            replica_id: 1,
-            address: address.clone(),
-            incarnation: None,
-        };
-        let identity = NodeIdentity {
-            labels: Default::default(),
-            own: NodeId(1),
-            cluster_id: None,
-            catalog: vec![own],
-            members: Default::default(),
-        };
-        let network =
-            Network { sockets, listens, has_peers: false, security: None, store_labels: None };
-        Self::start(config, (storage, dir), (false, None), identity, address, network).await
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            if config.rebuild_engine {
+                return Err(refused(rebuild::NO_OTHER_NODE));
+            }
+            let dir = if in_memory {
+                config.engine = EngineKind::Memory;
+                config.log_segment = LOG_SEGMENT_MIN;
+                config.log_budget = config.log_budget.min(MEMORY_LOG_BUDGET);
+                None
+            } else {
+                Some(open_dir(&config).map_err(refused)?)
+            };
+            let (listens, sockets) = match purpose {
+                Purpose::Embedded => (false, None),
+                Purpose::Tests(sockets) => (true, sockets),
+            };
+            let storage: Arc<dyn Storage> =
+                if listens { Arc::new(SparseStorage) } else { Arc::new(FileStorage) };
+            let address = match &sockets {
+                Some(sockets) => config.advertised(sockets.address()?),
+                None if listens => config.advertised(config.listen),
+                None => "embedded".to_owned(),
+            };
+            let own = CatalogMember {
+                node_id: 1,
+                replica_id: 1,
+                address: address.clone(),
+                incarnation: None,
+            };
+            let identity = NodeIdentity {
+                labels: Default::default(),
+                own: NodeId(1),
+                cluster_id: None,
+                catalog: vec![own],
+                members: Default::default(),
+            };
+            let network =
+                Network { sockets, listens, has_peers: false, security: None, store_labels: None };
+            Self::start(config, (storage, dir), (false, None), identity, address, network).await
+        })
     }
 }
 

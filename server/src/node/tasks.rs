@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use stator_replicas::runtime::until;
 use stator_replicas::snapshots::outgoing::{self, Order};
 use stator_replicas::supervisor::Supervisor;
@@ -13,8 +14,8 @@ use stator_server_control::feeds::FeedRoutes;
 use stator_server_control::jobs::Task;
 use stator_server_control::membership::Membership;
 use stator_server_control::parts::NodeParts;
-use stator_server_control::upkeep;
 use stator_server_control::work::Accounting;
+use stator_server_control::{all_jobs, upkeep};
 use stator_server_data::runtime::fatal_on_panic;
 use stator_server_data::snapshots::send::SnapshotSender;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -52,7 +53,7 @@ impl Node {
         ));
         tasks.push(upkeep::reclaim::task(membership.clone(), damage_found.clone()));
         tasks.push(node.verify.clone().task());
-        let (job_tasks, jobs) = super::jobs::tasks(node);
+        let (job_tasks, jobs) = all_jobs::tasks(node);
         tasks.extend(job_tasks);
         tasks.extend(upkeep::compression::task(membership, loops.applier.clone()));
         let supervisor = supervisor(node);
@@ -64,7 +65,7 @@ impl Node {
             service: node.service.clone(),
         };
         tasks.extend(supervisor.into_tasks());
-        tasks.push(("the account of work", accounting.run().boxed()));
+        tasks.push(("the account of work", accounting.run()));
         #[cfg(feature = "server")]
         {
             tasks.push(node.limits.clone().task());
@@ -98,6 +99,11 @@ impl Node {
         what: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
     ) {
+        self.spawn(what, task.boxed());
+    }
+
+    /// Not generic, because tokio's code for a task is large.
+    fn spawn(&mut self, what: &'static str, task: BoxFuture<'static, ()>) {
         let inner = self.inner.clone();
         self.tasks.push(tokio::spawn(fatal_on_panic(inner.state.fatal(), what, async move {
             task.await;

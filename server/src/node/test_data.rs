@@ -26,7 +26,7 @@ impl Node {
             let call = call.map_err(|refusal| refusal.message().to_owned())?;
             let cx = self.entry.context(Caller::Embedder, "init".into(), Some(REQUEST_TIME_MAX));
             let client = ClientInfo { host: "localhost", region: Region::new(None) };
-            let answer = call.answer(&self.entry, client, body.len(), &cx).await;
+            let answer = call.answer_boxed(&self.entry, client, body.len(), &cx).await;
             answer.map(drop).map_err(|refusal| refusal.message().to_owned())
         })
     }

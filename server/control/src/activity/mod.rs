@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use stator_catalog::indexes::entries_of;
 use stator_catalog::options::insights;
 use stator_consensus::NodeId;
@@ -57,14 +57,16 @@ impl Activity {
     }
 
     /// Ends one interval after another, until it is cancelled.
-    pub async fn run(self: Arc<Self>) {
-        let mut ticks = tokio::time::interval(INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        ticks.tick().await;
-        loop {
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut ticks = tokio::time::interval(INTERVAL);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             ticks.tick().await;
-            self.keys.end_interval(self.history.end_interval(self.status.metrics.overloads()));
-        }
+            loop {
+                ticks.tick().await;
+                self.keys.end_interval(self.history.end_interval(self.status.metrics.overloads()));
+            }
+        })
     }
 
     /// Counts a request. If it belongs to the sample, returns how many requests it stands for.
@@ -124,36 +126,41 @@ impl Activity {
     }
 
     /// Reports this node's activity to a console.
-    pub async fn report_here(&self) -> wire::NodeActivity {
-        self.watched_until_ns.store(self.status.now_ns() + WATCHED_NS, Relaxed);
-        let resources = &self.status.resources;
-        let sizes = run_on_storage(resources, |resources| {
-            let data_bytes = resources.engine.size().disk_bytes + resources.log.stats().file_bytes;
-            (resident_bytes().unwrap_or(0), data_bytes, resources.disk_space.beside_reserve())
-        });
-        let (memory_bytes, data_bytes, free_bytes) = sizes.await.unwrap_or_default();
-        let (partition_rates, hot_keys) = self.keys.rates();
-        wire::NodeActivity {
-            intervals: self.history.intervals(),
-            partition_rates,
-            hot_keys,
-            index_lags: self.index_lags(),
-            memory_bytes,
-            data_bytes,
-            free_bytes,
-        }
+    pub fn report_here(&self) -> BoxFuture<'_, wire::NodeActivity> {
+        Box::pin(async move {
+            self.watched_until_ns.store(self.status.now_ns() + WATCHED_NS, Relaxed);
+            let resources = &self.status.resources;
+            let sizes = run_on_storage(resources, |resources| {
+                let data_bytes =
+                    resources.engine.size().disk_bytes + resources.log.stats().file_bytes;
+                (resident_bytes().unwrap_or(0), data_bytes, resources.disk_space.beside_reserve())
+            });
+            let (memory_bytes, data_bytes, free_bytes) = sizes.await.unwrap_or_default();
+            let (partition_rates, hot_keys) = self.keys.rates();
+            wire::NodeActivity {
+                intervals: self.history.intervals(),
+                partition_rates,
+                hot_keys,
+                index_lags: self.index_lags(),
+                memory_bytes,
+                data_bytes,
+                free_bytes,
+            }
+        })
     }
 
     /// The reports of all nodes that answer.
-    pub async fn reports(&self) -> BTreeMap<NodeId, wire::NodeActivity> {
-        let calls = self.status.peers.iter().flat_map(|peers| {
-            let heard = peers.nodes().into_iter().filter(|node| !self.status.is_silent(*node));
-            heard.map(async |node| {
-                Some((node, peers.describe_activity(node, ANSWER_TIMEOUT).await.ok()?))
-            })
-        });
-        let calls: Vec<_> = calls.collect();
-        let others = join_all(calls).await.into_iter().flatten();
-        others.chain([(self.status.resources.own, self.report_here().await)]).collect()
+    pub fn reports(&self) -> BoxFuture<'_, BTreeMap<NodeId, wire::NodeActivity>> {
+        Box::pin(async move {
+            let calls = self.status.peers.iter().flat_map(|peers| {
+                let heard = peers.nodes().into_iter().filter(|node| !self.status.is_silent(*node));
+                heard.map(async |node| {
+                    Some((node, peers.describe_activity(node, ANSWER_TIMEOUT).await.ok()?))
+                })
+            });
+            let calls: Vec<_> = calls.collect();
+            let others = join_all(calls).await.into_iter().flatten();
+            others.chain([(self.status.resources.own, self.report_here().await)]).collect()
+        })
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join, join_all};
+use futures::future::{BoxFuture, join, join_all};
 use stator_catalog::records::TableRecord;
 use stator_consensus::{GroupId, NodeId};
 use stator_replicas::runtime::until;
@@ -27,25 +27,28 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 impl Backups {
     /// Waits a few seconds at most until the store has all writes and settings that were
     /// answered before.
-    pub async fn upload_last_changes(&self) {
-        if self.store.is_none() {
-            return;
-        }
-        let upload = async {
-            self.latest_here().await.is_empty()
-                || until(self.quorum_lost(), self.upload_present()).await.is_some()
-        };
-        let settings = async {
-            if self.service.leads_catalog() {
-                until(self.quorum_lost(), self.tables.await_table_upload(&self.context())).await;
+    pub fn upload_last_changes(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if self.store.is_none() {
+                return;
             }
-        };
-        if join(timeout(UPLOAD_TIMEOUT, upload), settings).await.0 != Ok(true) {
-            tracing::warn!(
-                "the backup store may lack the last changes: it has not confirmed them in time, or \
-                 the other nodes have stopped earlier"
-            );
-        }
+            let upload = async {
+                self.latest_here().await.is_empty()
+                    || until(self.quorum_lost(), self.upload_present()).await.is_some()
+            };
+            let settings = async {
+                if self.service.leads_catalog() {
+                    until(self.quorum_lost(), self.tables.await_table_upload(&self.context()))
+                        .await;
+                }
+            };
+            if join(timeout(UPLOAD_TIMEOUT, upload), settings).await.0 != Ok(true) {
+                tracing::warn!(
+                    "the backup store may lack the last changes: it has not confirmed them in time, or \
+                     the other nodes have stopped earlier"
+                );
+            }
+        })
     }
 
     async fn upload_present(&self) {

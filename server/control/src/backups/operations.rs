@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use stator_catalog::archives::ArchiveSetting;
 use stator_catalog::records::TableRecord;
 use stator_machine::random;
@@ -66,33 +67,43 @@ impl From<BackupPage> for ListBackupsAnswer {
 
 impl Backups {
     /// Fixes the moment of a new backup, and stores its record.
-    pub async fn create_backup(
-        &self,
-        request: &CreateBackup,
-        cx: &CallContext,
-    ) -> Result<BackupAnswer> {
-        let (name, created_ms) = (&request.table_name, self.clock.wall_ms());
-        // The numbers 0 and 1 mark last and scheduled backups.
-        let id = format!("{created_ms:014}-{:08x}", (random() as u32).max(2));
-        let too_many = |text: String| Error::new(ErrorKind::LimitExceeded, text);
-        if self.find((None, BACKUPS_MAX), |_: &BackupRecord| true, cx).await?.len() >= BACKUPS_MAX {
-            return Err(too_many(format!("A cluster can have {BACKUPS_MAX} backups: delete some")));
-        }
-        let hold = |archive: &mut ArchiveSetting| {
-            if archive.backups.len() >= BACKUPS_IN_PROGRESS_MAX {
+    pub fn create_backup<'a>(
+        &'a self,
+        request: &'a CreateBackup,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<BackupAnswer>> {
+        Box::pin(async move {
+            let (name, created_ms) = (&request.table_name, self.clock.wall_ms());
+            // The numbers 0 and 1 mark last and scheduled backups.
+            let id = format!("{created_ms:014}-{:08x}", (random() as u32).max(2));
+            let too_many = |text: String| Error::new(ErrorKind::LimitExceeded, text);
+            if self.find((None, BACKUPS_MAX), |_: &BackupRecord| true, cx).await?.len()
+                >= BACKUPS_MAX
+            {
                 return Err(too_many(format!(
-                    "{BACKUPS_IN_PROGRESS_MAX} backups of {name} are in progress"
+                    "A cluster can have {BACKUPS_MAX} backups: delete some"
                 )));
             }
-            archive.backups.push(id.clone());
-            Ok(())
-        };
-        let record = self.change_archive(name, cx, hold).await?;
-        let name = request.backup_name.clone();
-        let backup = BackupRecord { name, created_ms, ..self.begin_backup(record, id, cx).await? };
-        self.write(&Stored(backup.clone(), 0), cx).await?;
-        let latest = self.await_small_backup(backup.clone(), cx).await;
-        Ok(BackupAnswer { description: latest.describe(self.shares_disk().await), record: backup })
+            let hold = |archive: &mut ArchiveSetting| {
+                if archive.backups.len() >= BACKUPS_IN_PROGRESS_MAX {
+                    return Err(too_many(format!(
+                        "{BACKUPS_IN_PROGRESS_MAX} backups of {name} are in progress"
+                    )));
+                }
+                archive.backups.push(id.clone());
+                Ok(())
+            };
+            let record = self.change_archive(name, cx, hold).await?;
+            let name = request.backup_name.clone();
+            let backup =
+                BackupRecord { name, created_ms, ..self.begin_backup(record, id, cx).await? };
+            self.write(&Stored(backup.clone(), 0), cx).await?;
+            let latest = self.await_small_backup(backup.clone(), cx).await;
+            Ok(BackupAnswer {
+                description: latest.describe(self.shares_disk().await),
+                record: backup,
+            })
+        })
     }
 
     /// Fixes the moment of a backup that the table's record lists.
@@ -167,14 +178,16 @@ impl Backups {
     }
 
     /// Looks for the backup's manifest first, so that the answer shows its loss.
-    pub async fn describe_backup(
-        &self,
-        request: &DescribeBackup,
-        cx: &CallContext,
-    ) -> Result<BackupAnswer> {
-        let Stored(mut record, _) = self.backup(&request.backup_arn, cx).await?;
-        self.check_manifests(std::slice::from_mut(&mut record), cx).await;
-        Ok(BackupAnswer { description: record.describe(self.shares_disk().await), record })
+    pub fn describe_backup<'a>(
+        &'a self,
+        request: &'a DescribeBackup,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<BackupAnswer>> {
+        Box::pin(async move {
+            let Stored(mut record, _) = self.backup(&request.backup_arn, cx).await?;
+            self.check_manifests(std::slice::from_mut(&mut record), cx).await;
+            Ok(BackupAnswer { description: record.describe(self.shares_disk().await), record })
+        })
     }
 
     /// A backup that can be read. A damaged one may have been repaired, or have intact partitions.
@@ -194,64 +207,69 @@ impl Backups {
         }
     }
 
-    pub async fn list_backups(
-        &self,
-        request: &ListBackups,
-        cx: &CallContext,
-    ) -> Result<BackupPage> {
-        let limit = request.limit.unwrap_or(PAGE_MAX) as usize;
-        let times = request.from_ms.unwrap_or(0)..request.until_ms.unwrap_or(u64::MAX);
-        let is_wanted = |backup: &BackupRecord| {
-            backup.state != BackupState::Deleted
-                && times.contains(&backup.created_ms)
-                && request.table_name.as_ref().is_none_or(|name| *name == backup.table.name)
-                && request
-                    .is_system
-                    .is_none_or(|is_system| is_system == backup.expires_ms.is_some())
-        };
-        let after = request.exclusive_start_backup_arn.as_deref().map(key_in);
-        let found = self.find((after, limit + 1), is_wanted, cx).await?;
-        let last_arn = found.get(limit).map(|_| found[limit - 1].0.arn());
-        let mut records: Vec<_> =
-            found.into_iter().take(limit).map(|Stored(backup, _)| backup).collect();
-        self.check_manifests(&mut records, cx).await;
-        Ok(BackupPage { records, last_arn, shares_disk: self.shares_disk().await })
+    pub fn list_backups<'a>(
+        &'a self,
+        request: &'a ListBackups,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<BackupPage>> {
+        Box::pin(async move {
+            let limit = request.limit.unwrap_or(PAGE_MAX) as usize;
+            let times = request.from_ms.unwrap_or(0)..request.until_ms.unwrap_or(u64::MAX);
+            let is_wanted = |backup: &BackupRecord| {
+                backup.state != BackupState::Deleted
+                    && times.contains(&backup.created_ms)
+                    && request.table_name.as_ref().is_none_or(|name| *name == backup.table.name)
+                    && request
+                        .is_system
+                        .is_none_or(|is_system| is_system == backup.expires_ms.is_some())
+            };
+            let after = request.exclusive_start_backup_arn.as_deref().map(key_in);
+            let found = self.find((after, limit + 1), is_wanted, cx).await?;
+            let last_arn = found.get(limit).map(|_| found[limit - 1].0.arn());
+            let mut records: Vec<_> =
+                found.into_iter().take(limit).map(|Stored(backup, _)| backup).collect();
+            self.check_manifests(&mut records, cx).await;
+            Ok(BackupPage { records, last_arn, shares_disk: self.shares_disk().await })
+        })
     }
 
     /// Marks a backup as deleted, and returns its last record.
-    pub async fn delete_backup(
-        &self,
-        request: &DeleteBackup,
-        cx: &CallContext,
-    ) -> Result<BackupAnswer> {
-        let arn = &request.backup_arn;
-        loop {
-            let Stored(backup, revision) = self.backup(arn, cx).await?;
-            let is_damaged = matches!(backup.state, BackupState::Damaged(_));
-            if let Some(expires_ms) = backup
-                .expires_ms
-                .filter(|_| !is_damaged && !matches!(backup.state, BackupState::Failed(_)))
-            {
-                return Err(Error::validation(format!(
-                    "Invalid Request: User is not allowed to delete the system backup with arn \
-                     {arn}. It will automatically expire on {}",
-                    show_time(expires_ms)
-                )));
-            }
-            if self.restores(cx).await?.iter().any(|job| job.backup_arn == Some(backup.arn())) {
-                return Err(in_use(format!("Backup is being used to restore table: {arn}")));
-            }
-            let deleted = Stored(BackupRecord { state: BackupState::Deleted, ..backup }, revision);
-            if self.write(&deleted, cx).await? {
-                self.service.records(cx).delete_failure(&deleted.0.arn()).await?;
-                if is_damaged {
-                    self.request_survey(&deleted.0.archive, |_| {}, cx).await?;
-                    self.await_checks(&deleted.0.archive, cx).await;
+    pub fn delete_backup<'a>(
+        &'a self,
+        request: &'a DeleteBackup,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<BackupAnswer>> {
+        Box::pin(async move {
+            let arn = &request.backup_arn;
+            loop {
+                let Stored(backup, revision) = self.backup(arn, cx).await?;
+                let is_damaged = matches!(backup.state, BackupState::Damaged(_));
+                if let Some(expires_ms) = backup
+                    .expires_ms
+                    .filter(|_| !is_damaged && !matches!(backup.state, BackupState::Failed(_)))
+                {
+                    return Err(Error::validation(format!(
+                        "Invalid Request: User is not allowed to delete the system backup with arn \
+                         {arn}. It will automatically expire on {}",
+                        show_time(expires_ms)
+                    )));
                 }
-                let description = deleted.0.describe(self.shares_disk().await);
-                return Ok(BackupAnswer { record: deleted.0, description });
+                if self.restores(cx).await?.iter().any(|job| job.backup_arn == Some(backup.arn())) {
+                    return Err(in_use(format!("Backup is being used to restore table: {arn}")));
+                }
+                let deleted =
+                    Stored(BackupRecord { state: BackupState::Deleted, ..backup }, revision);
+                if self.write(&deleted, cx).await? {
+                    self.service.records(cx).delete_failure(&deleted.0.arn()).await?;
+                    if is_damaged {
+                        self.request_survey(&deleted.0.archive, |_| {}, cx).await?;
+                        self.await_checks(&deleted.0.archive, cx).await;
+                    }
+                    let description = deleted.0.describe(self.shares_disk().await);
+                    return Ok(BackupAnswer { record: deleted.0, description });
+                }
             }
-        }
+        })
     }
 
     /// Records that a backup will never be complete. Returns false if its record has changed.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_catalog::archives::{ArchiveSetting, Recovery};
 use stator_catalog::records::TableRecord;
 use stator_model::api::{
@@ -38,25 +39,28 @@ fn with_days(known: Recovery, days: Option<u32>, now_ms: u64) -> Recovery {
 }
 
 impl Backups {
-    pub async fn update_continuous_backups(
-        &self,
-        request: &UpdateContinuousBackups,
-        cx: &CallContext,
-    ) -> Result<ContinuousBackupsAnswer> {
-        let (name, since_ms) = (&request.table_name, self.clock.wall_ms());
-        // One wrong clock must not make moments expire.
-        let agreed_ms = self.service.older_than(Duration::ZERO).unwrap_or(0);
-        let enable = |archive: &mut ArchiveSetting| {
-            let known = archive.recovery.unwrap_or(Recovery { days: RECOVERY_DAYS_MAX, since_ms });
-            archive.recovery = Some(with_days(known, request.recovery_days, agreed_ms));
-            Ok(())
-        };
-        let table = match request.enabled {
-            true => self.change_archive(name, cx, enable).await?,
-            false => self.disable_pitr(name, cx).await?,
-        };
-        self.service.records(cx).delete_failure(&pitr_failure_id(name)).await?;
-        self.describe_pitr(&table, cx).await
+    pub fn update_continuous_backups<'a>(
+        &'a self,
+        request: &'a UpdateContinuousBackups,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<ContinuousBackupsAnswer>> {
+        Box::pin(async move {
+            let (name, since_ms) = (&request.table_name, self.clock.wall_ms());
+            // One wrong clock must not make moments expire.
+            let agreed_ms = self.service.older_than(Duration::ZERO).unwrap_or(0);
+            let enable = |archive: &mut ArchiveSetting| {
+                let known =
+                    archive.recovery.unwrap_or(Recovery { days: RECOVERY_DAYS_MAX, since_ms });
+                archive.recovery = Some(with_days(known, request.recovery_days, agreed_ms));
+                Ok(())
+            };
+            let table = match request.enabled {
+                true => self.change_archive(name, cx, enable).await?,
+                false => self.disable_pitr(name, cx).await?,
+            };
+            self.service.records(cx).delete_failure(&pitr_failure_id(name)).await?;
+            self.describe_pitr(&table, cx).await
+        })
     }
 
     /// Disables recovery. For a table that is being deleted, it also gives up the backups in
@@ -83,14 +87,17 @@ impl Backups {
         Ok(table)
     }
 
-    pub async fn describe_continuous_backups(
-        &self,
-        request: &DescribeContinuousBackups,
-        cx: &CallContext,
-    ) -> Result<ContinuousBackupsAnswer> {
-        let table = self.service.table_record(&request.table_name, cx).await?;
-        let table = table.filter(|table| table.settings.filling.is_none());
-        self.describe_pitr(&table.ok_or_else(|| table_not_found(&request.table_name))?, cx).await
+    pub fn describe_continuous_backups<'a>(
+        &'a self,
+        request: &'a DescribeContinuousBackups,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<ContinuousBackupsAnswer>> {
+        Box::pin(async move {
+            let table = self.service.table_record(&request.table_name, cx).await?;
+            let table = table.filter(|table| table.settings.filling.is_none());
+            self.describe_pitr(&table.ok_or_else(|| table_not_found(&request.table_name))?, cx)
+                .await
+        })
     }
 
     async fn describe_pitr(

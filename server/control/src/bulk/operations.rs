@@ -1,5 +1,6 @@
 //! Stores, finds, lists and cancels jobs of any kind.
 
+use futures::future::BoxFuture;
 use serde_json::Value;
 use stator_machine::random;
 use stator_model::api::{BulkJobDescription, ListBulkJobsAnswer, split_job_arn};
@@ -169,49 +170,55 @@ impl Backups {
         self.write(&stored, cx).await.map(|_| stored.0)
     }
 
-    pub async fn find_bulk_job(
-        &self,
+    pub fn find_bulk_job<'a>(
+        &'a self,
         kind: JobKind,
-        arn: &str,
-        cx: &CallContext,
-    ) -> Result<Stored<BulkRecord>> {
-        let (table_name, id) = kind.split_arn(arn)?;
-        let found = self.read::<BulkRecord>(id, cx).await?;
-        found.filter(|it| kind.has(&it.0, Some(table_name))).ok_or_else(|| {
-            Error::new(ErrorKind::ResourceNotFound, format!("{} not found: {id}", kind.title))
+        arn: &'a str,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<Stored<BulkRecord>>> {
+        Box::pin(async move {
+            let (table_name, id) = kind.split_arn(arn)?;
+            let found = self.read::<BulkRecord>(id, cx).await?;
+            found.filter(|it| kind.has(&it.0, Some(table_name))).ok_or_else(|| {
+                Error::new(ErrorKind::ResourceNotFound, format!("{} not found: {id}", kind.title))
+            })
         })
     }
 
-    pub async fn list_bulk_jobs(
-        &self,
+    pub fn list_bulk_jobs<'a>(
+        &'a self,
         kind: JobKind,
-        query: JobQuery<'_>,
-        cx: &CallContext,
-    ) -> Result<JobPage> {
-        let all = self.all::<BulkRecord>(cx).await?;
-        let mut left = all.into_iter().rev().map(|it| it.0).filter(|it| {
-            kind.has(it, query.table_name)
-                && query.next_token.is_none_or(|before| position(it).as_str() < before)
-        });
-        let records: Vec<_> =
-            left.by_ref().take(query.limit.unwrap_or(kind.limit) as usize).collect();
-        let next_token = left.next().and(records.last()).map(position);
-        Ok(JobPage { records, next_token })
+        query: JobQuery<'a>,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<JobPage>> {
+        Box::pin(async move {
+            let all = self.all::<BulkRecord>(cx).await?;
+            let mut left = all.into_iter().rev().map(|it| it.0).filter(|it| {
+                kind.has(it, query.table_name)
+                    && query.next_token.is_none_or(|before| position(it).as_str() < before)
+            });
+            let records: Vec<_> =
+                left.by_ref().take(query.limit.unwrap_or(kind.limit) as usize).collect();
+            let next_token = left.next().and(records.last()).map(position);
+            Ok(JobPage { records, next_token })
+        })
     }
 
     /// Asks a running job to stop. Returns it as it is afterwards.
-    pub async fn cancel_bulk_job(
-        &self,
+    pub fn cancel_bulk_job<'a>(
+        &'a self,
         mut stored: Stored<BulkRecord>,
-        cx: &CallContext,
-    ) -> Result<BulkRecord> {
-        while stored.0.state == State::Running {
-            stored.0.state = State::Cancelling;
-            if !self.write(&stored, cx).await? {
-                stored = self.read(&stored.0.id, cx).await?.unwrap_or(stored);
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<BulkRecord>> {
+        Box::pin(async move {
+            while stored.0.state == State::Running {
+                stored.0.state = State::Cancelling;
+                if !self.write(&stored, cx).await? {
+                    stored = self.read(&stored.0.id, cx).await?.unwrap_or(stored);
+                }
             }
-        }
-        Ok(stored.0)
+            Ok(stored.0)
+        })
     }
 }
 

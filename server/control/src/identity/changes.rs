@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use stator_catalog::nodes::NodeState;
 use stator_catalog::regions::RegionRecord;
 use stator_catalog::security::AccessChange;
@@ -21,35 +21,44 @@ use crate::membership::operations::in_use;
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl AccessControl {
-    pub async fn set_throughput_enforcement(
-        &self,
+    pub fn set_throughput_enforcement<'a>(
+        &'a self,
         request: v1::SetThroughputEnforcementRequest,
-        cx: &CallContext,
-    ) -> Result<AdoptionResponse> {
-        self.publish(AccessChange::EnforceThroughput(request.is_enforced), cx).await
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<AdoptionResponse>> {
+        Box::pin(async move {
+            self.publish(AccessChange::EnforceThroughput(request.is_enforced), cx).await
+        })
     }
 
     /// Switches the cluster to TLS. All nodes first open their connections with TLS, and only then
     /// refuse others. So no node is cut off from the catalog that would tell it about the switch.
-    pub async fn require_tls(&self, cx: &CallContext) -> Result<AdoptionResponse> {
-        let regions = self.service.records(cx).list("region", None, None).await?;
-        let regions = regions.iter().map(RegionRecord::from_item).collect::<Result<Vec<_>>>()?;
-        let own = self.secure()?.secret.fingerprint();
-        let mut obstacles = Vec::new();
-        for (node, report) in self.reports(cx).await? {
-            let why = report.map_or_else(Some, |report| obstacle(&report, &own, &regions));
-            obstacles.extend(why.map(|why| format!("node {node} {why}")));
-        }
-        if !obstacles.is_empty() {
-            return Err(in_use(format!("Nothing was changed: {}", obstacles.join("; "))));
-        }
-        let late = self.call_others(RefreshAccessRequest { begins_tls: true }).await;
-        self.begin_tls().await?;
-        if !late.is_empty() {
-            let what = format!("The nodes {late:?} have not confirmed the first step: try again");
-            return Err(in_use(what));
-        }
-        self.publish(AccessChange::RequireTls, cx).await
+    pub fn require_tls<'a>(
+        &'a self,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<AdoptionResponse>> {
+        Box::pin(async move {
+            let regions = self.service.records(cx).list("region", None, None).await?;
+            let regions =
+                regions.iter().map(RegionRecord::from_item).collect::<Result<Vec<_>>>()?;
+            let own = self.secure()?.secret.fingerprint();
+            let mut obstacles = Vec::new();
+            for (node, report) in self.reports(cx).await? {
+                let why = report.map_or_else(Some, |report| obstacle(&report, &own, &regions));
+                obstacles.extend(why.map(|why| format!("node {node} {why}")));
+            }
+            if !obstacles.is_empty() {
+                return Err(in_use(format!("Nothing was changed: {}", obstacles.join("; "))));
+            }
+            let late = self.call_others(RefreshAccessRequest { begins_tls: true }).await;
+            self.begin_tls().await?;
+            if !late.is_empty() {
+                let what =
+                    format!("The nodes {late:?} have not confirmed the first step: try again");
+                return Err(in_use(what));
+            }
+            self.publish(AccessChange::RequireTls, cx).await
+        })
     }
 
     /// Stores that the cluster requires TLS, if all of its nodes were started so.

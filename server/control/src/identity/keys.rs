@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_catalog::security::KeyRecord;
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::policy::{self, iam};
@@ -18,78 +19,85 @@ pub(super) const KEYS_MAX: usize = 1000;
 const GRACE_MAX: Duration = Duration::from_secs(90 * 24 * 3600);
 
 impl AccessControl {
-    pub async fn create_key(
-        &self,
+    pub fn create_key<'a>(
+        &'a self,
         request: v1::CreateKeyRequest,
-        cx: &CallContext,
-    ) -> Result<KeyResponse> {
-        let v1::CreateKeyRequest { name, policy, rate } = request;
-        self.secure()?;
-        check_name(&name)?;
-        let policy = self.stored_policy(policy, cx).await?;
-        let records = self.service.records(cx);
-        if records.keys().await?.len() >= KEYS_MAX {
-            let what = format!("A cluster has at most {KEYS_MAX} keys: delete one first");
-            return Err(Error::new(ErrorKind::LimitExceeded, what));
-        }
-        let key = KeyRecord {
-            name,
-            access_key_id: new_id()?,
-            is_enabled: true,
-            policy,
-            rate,
-            issued_ms: self.service.clock.wall_ms(),
-            previous: None,
-            revision: 1,
-        };
-        if !records.create(&key.to_item()).await? {
-            let what = format!(
-                "The key {0} exists already: `stator key rotate {0}` gives it a new secret",
-                key.name
-            );
-            return Err(Error::new(ErrorKind::ResourceInUse, what));
-        }
-        self.announce(key, true, cx).await
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<KeyResponse>> {
+        Box::pin(async move {
+            let v1::CreateKeyRequest { name, policy, rate } = request;
+            self.secure()?;
+            check_name(&name)?;
+            let policy = self.stored_policy(policy, cx).await?;
+            let records = self.service.records(cx);
+            if records.keys().await?.len() >= KEYS_MAX {
+                let what = format!("A cluster has at most {KEYS_MAX} keys: delete one first");
+                return Err(Error::new(ErrorKind::LimitExceeded, what));
+            }
+            let key = KeyRecord {
+                name,
+                access_key_id: new_id()?,
+                is_enabled: true,
+                policy,
+                rate,
+                issued_ms: self.service.clock.wall_ms(),
+                previous: None,
+                revision: 1,
+            };
+            if !records.create(&key.to_item()).await? {
+                let what = format!(
+                    "The key {0} exists already: `stator key rotate {0}` gives it a new secret",
+                    key.name
+                );
+                return Err(Error::new(ErrorKind::ResourceInUse, what));
+            }
+            self.announce(key, true, cx).await
+        })
     }
 
-    pub async fn change_key(
-        &self,
+    pub fn change_key<'a>(
+        &'a self,
         request: v1::ChangeKeyRequest,
-        cx: &CallContext,
-    ) -> Result<KeyResponse> {
-        let v1::ChangeKeyRequest { name, change } = request;
-        self.secure()?;
-        check_name(&name)?;
-        let records = self.service.records(cx);
-        let old = records.key(&name).await?.ok_or_else(|| {
-            let what = format!("There is no key {name}: `stator key list` shows the keys");
-            Error::new(ErrorKind::ResourceNotFound, what)
-        })?;
-        let mut new = KeyRecord { revision: old.revision + 1, ..old.clone() };
-        match change.ok_or_else(|| Error::validation("The request has no change"))? {
-            Change::IsEnabled(is_enabled) => new.is_enabled = is_enabled,
-            Change::Rate(rate) => new.rate = rate,
-            Change::Policy(text) => new.policy = self.stored_policy(text, cx).await?,
-            Change::RotateWithinMs(ms) if Duration::from_millis(ms) > GRACE_MAX => {
-                return Err(Error::validation("The old secret can stay valid for 90 days at most"));
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<KeyResponse>> {
+        Box::pin(async move {
+            let v1::ChangeKeyRequest { name, change } = request;
+            self.secure()?;
+            check_name(&name)?;
+            let records = self.service.records(cx);
+            let old = records.key(&name).await?.ok_or_else(|| {
+                let what = format!("There is no key {name}: `stator key list` shows the keys");
+                Error::new(ErrorKind::ResourceNotFound, what)
+            })?;
+            let mut new = KeyRecord { revision: old.revision + 1, ..old.clone() };
+            match change.ok_or_else(|| Error::validation("The request has no change"))? {
+                Change::IsEnabled(is_enabled) => new.is_enabled = is_enabled,
+                Change::Rate(rate) => new.rate = rate,
+                Change::Policy(text) => new.policy = self.stored_policy(text, cx).await?,
+                Change::RotateWithinMs(ms) if Duration::from_millis(ms) > GRACE_MAX => {
+                    return Err(Error::validation(
+                        "The old secret can stay valid for 90 days at most",
+                    ));
+                }
+                Change::RotateWithinMs(ms) => {
+                    (new.access_key_id, new.issued_ms) = (new_id()?, self.service.clock.wall_ms());
+                    new.previous =
+                        (ms > 0).then(|| (old.access_key_id.clone(), new.issued_ms + ms));
+                }
+                Change::Delete(_) => {
+                    records.delete_key(&name).await?;
+                    return self.announce(old, false, cx).await;
+                }
             }
-            Change::RotateWithinMs(ms) => {
-                (new.access_key_id, new.issued_ms) = (new_id()?, self.service.clock.wall_ms());
-                new.previous = (ms > 0).then(|| (old.access_key_id.clone(), new.issued_ms + ms));
+            if !records.replace_key(&old, &new).await? {
+                let what = format!("The key {name} was changed at the same time: try again");
+                return Err(Error::new(ErrorKind::ResourceInUse, what));
             }
-            Change::Delete(_) => {
-                records.delete_key(&name).await?;
-                return self.announce(old, false, cx).await;
-            }
-        }
-        if !records.replace_key(&old, &new).await? {
-            let what = format!("The key {name} was changed at the same time: try again");
-            return Err(Error::new(ErrorKind::ResourceInUse, what));
-        }
-        let has_new_id = new.access_key_id != old.access_key_id;
-        let ended = has_new_id.then(|| self.describe(old).previous_access_key_id);
-        let answer = self.announce(new, has_new_id, cx).await?;
-        Ok(KeyResponse { ended_access_key_id: ended.unwrap_or_default(), ..answer })
+            let has_new_id = new.access_key_id != old.access_key_id;
+            let ended = has_new_id.then(|| self.describe(old).previous_access_key_id);
+            let answer = self.announce(new, has_new_id, cx).await?;
+            Ok(KeyResponse { ended_access_key_id: ended.unwrap_or_default(), ..answer })
+        })
     }
 
     /// Returns a policy in a form that every node can evaluate. During an upgrade, it is basic.
@@ -102,10 +110,15 @@ impl AccessControl {
         }
     }
 
-    pub async fn list_keys(&self, cx: &CallContext) -> Result<v1::ListKeysResponse> {
-        self.secure()?;
-        let keys = self.service.records(cx).keys().await?.into_iter();
-        Ok(v1::ListKeysResponse { keys: keys.map(|key| self.describe(key)).collect() })
+    pub fn list_keys<'a>(
+        &'a self,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<v1::ListKeysResponse>> {
+        Box::pin(async move {
+            self.secure()?;
+            let keys = self.service.records(cx).keys().await?.into_iter();
+            Ok(v1::ListKeysResponse { keys: keys.map(|key| self.describe(key)).collect() })
+        })
     }
 
     /// Makes all nodes adopt a change of a key, and builds the answer.

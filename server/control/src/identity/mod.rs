@@ -102,10 +102,7 @@ impl AccessControl {
     pub fn tasks(self: Arc<Self>) -> Vec<Task> {
         let Some(security) = self.security.clone() else { return Vec::new() };
         let files = security.clone().watch_files(self.service.metrics.clone());
-        vec![
-            ("the reloading of certificates", files.boxed()),
-            ("the keys", self.follow(security).boxed()),
-        ]
+        vec![("the reloading of certificates", files), ("the keys", self.follow(security).boxed())]
     }
 
     /// Whether the node refuses connections without TLS, and anonymous callers.

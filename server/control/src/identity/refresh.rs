@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_catalog::security::{AccessChange, AccessSettings};
 use stator_model::{Error, Result};
 use stator_server_data::context::CallContext;
@@ -68,46 +69,50 @@ impl AccessControl {
     ///
     /// # Errors
     /// The catalog does not answer, or the data directory cannot store the change.
-    pub async fn refresh(&self, cx: &CallContext) -> Result<()> {
-        let mut known = self.keyring.version.lock().await;
-        let records = self.service.records(cx);
-        let AccessSettings { version, requires_tls, enforces_throughput } =
-            records.access_settings().await?;
-        self.service.catalog.set_enforces_throughput(enforces_throughput);
-        let Some(security) = &self.security else { return Ok(()) };
-        let (keys, revoked) = (records.keys().await?, records.revoked().await?);
-        if known.is_some_and(|known| version < known) {
-            tracing::warn!(
-                "the catalog is older than before: deleted keys may be valid again. Check \
-                 `stator key list`"
-            );
-        }
-        // Adopt before storing, so that a full disk cannot keep a key or a certificate valid.
-        self.keyring.replace(keys, security);
-        let refused = security.revoke(&revoked);
-        let mode = if requires_tls { TlsMode::Required } else { TlsMode::Optional };
-        security.raise_mode(mode);
-        self.store(mode, Some(refused.iter().cloned().collect())).await?;
-        // A catalog that was recovered without its quorum may have lost revocations.
-        if refused.len() > revoked.len() {
-            for serial in refused.difference(&revoked.into_iter().collect()) {
-                records.revoke(serial).await?;
+    pub fn refresh<'a>(&'a self, cx: &'a CallContext) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let mut known = self.keyring.version.lock().await;
+            let records = self.service.records(cx);
+            let AccessSettings { version, requires_tls, enforces_throughput } =
+                records.access_settings().await?;
+            self.service.catalog.set_enforces_throughput(enforces_throughput);
+            let Some(security) = &self.security else { return Ok(()) };
+            let (keys, revoked) = (records.keys().await?, records.revoked().await?);
+            if known.is_some_and(|known| version < known) {
+                tracing::warn!(
+                    "the catalog is older than before: deleted keys may be valid again. Check \
+                     `stator key list`"
+                );
             }
-            records.change_access(AccessChange::Records).await?;
-        }
-        *known = Some(version);
-        Ok(())
+            // Adopt before storing, so that a full disk cannot keep a key or a certificate valid.
+            self.keyring.replace(keys, security);
+            let refused = security.revoke(&revoked);
+            let mode = if requires_tls { TlsMode::Required } else { TlsMode::Optional };
+            security.raise_mode(mode);
+            self.store(mode, Some(refused.iter().cloned().collect())).await?;
+            // A catalog that was recovered without its quorum may have lost revocations.
+            if refused.len() > revoked.len() {
+                for serial in refused.difference(&revoked.into_iter().collect()) {
+                    records.revoke(serial).await?;
+                }
+                records.change_access(AccessChange::Records).await?;
+            }
+            *known = Some(version);
+            Ok(())
+        })
     }
 
     /// Takes the first step of the switch: the node opens its connections with TLS from now on.
     ///
     /// # Errors
     /// The node has no certificates, or the data directory cannot store the change.
-    pub async fn begin_tls(&self) -> Result<()> {
-        let security = self.secure()?;
-        self.store(TlsMode::Outgoing, None).await?;
-        security.raise_mode(TlsMode::Outgoing);
-        Ok(())
+    pub fn begin_tls(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let security = self.secure()?;
+            self.store(TlsMode::Outgoing, None).await?;
+            security.raise_mode(TlsMode::Outgoing);
+            Ok(())
+        })
     }
 
     /// Stores what the node must know at its next start, before it can read the catalog.

@@ -2,6 +2,7 @@
 //!
 //! Such a node may belong to a thief. So nothing that it reports can stop a forced revocation.
 
+use futures::future::BoxFuture;
 use stator_catalog::records::CATALOG_TABLE;
 use stator_consensus::NodeId;
 use stator_model::schema::TableStatus;
@@ -19,52 +20,54 @@ use crate::status::state::ClusterState;
 pub(super) const REVOKED_MAX: usize = 10_000;
 
 impl AccessControl {
-    pub async fn revoke_certificate(
-        &self,
+    pub fn revoke_certificate<'a>(
+        &'a self,
         request: RevokeCertificateRequest,
-        membership: &Membership,
-        cx: &CallContext,
-    ) -> Result<AdoptionResponse> {
-        let serial = Certificate::parse_serial(&request.serial).ok_or_else(|| {
-            Error::validation("Invalid serial number: expected up to 64 hexadecimal digits")
-        })?;
-        let security = self.secure()?;
-        let is_own = security.tls().certificate().serial == serial;
-        let mut cluster = membership.cluster_state(cx).await;
-        let mut users = Vec::new();
-        cluster.reports.retain(|node, report| {
-            let Some(state) = &report.security else { return true };
-            // A node keeps its connections when its certificate is renewed.
-            security.record_serial(node.0, &state.certificate_serial);
-            let uses = state.certificate_serial == serial;
-            users.extend(uses.then_some(node.0));
-            !uses
-        });
-        if !request.is_forced && !users.is_empty() {
-            check_quorums(&cluster, &users)?;
-        }
-        // The others could not confirm anything to this node. The client tries its next endpoint.
-        if is_own && !cluster.reports.is_empty() {
-            return Err(unavailable(
-                "This node uses the certificate: name another node in --endpoints",
-            ));
-        }
-        let records = self.service.records(cx);
-        if records.revoked().await?.len() >= REVOKED_MAX {
-            let what = format!("{REVOKED_MAX} certificates are revoked: change the authority");
-            return Err(Error::new(ErrorKind::LimitExceeded, what));
-        }
-        records.revoke(&serial).await?;
-        let mut late = self.publish_records(cx).await;
-        late.retain(|node| !users.contains(node));
-        // The certificate's own node need not confirm, also if it is down or already shut out.
-        let (silent_users, unconfirmed_node_ids): (Vec<u64>, Vec<u64>) = late
-            .into_iter()
-            .partition(|node| security.last_serial(*node).as_ref() == Some(&serial));
-        users.extend(silent_users);
-        let mut states = cluster.reports.values().map(|report| report.security.as_ref());
-        let is_tls_optional = states.any(|state| state.is_none_or(|it| !it.requires_tls));
-        Ok(AdoptionResponse { unconfirmed_node_ids, shut_out_node_ids: users, is_tls_optional })
+        membership: &'a Membership,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<AdoptionResponse>> {
+        Box::pin(async move {
+            let serial = Certificate::parse_serial(&request.serial).ok_or_else(|| {
+                Error::validation("Invalid serial number: expected up to 64 hexadecimal digits")
+            })?;
+            let security = self.secure()?;
+            let is_own = security.tls().certificate().serial == serial;
+            let mut cluster = membership.cluster_state(cx).await;
+            let mut users = Vec::new();
+            cluster.reports.retain(|node, report| {
+                let Some(state) = &report.security else { return true };
+                // A node keeps its connections when its certificate is renewed.
+                security.record_serial(node.0, &state.certificate_serial);
+                let uses = state.certificate_serial == serial;
+                users.extend(uses.then_some(node.0));
+                !uses
+            });
+            if !request.is_forced && !users.is_empty() {
+                check_quorums(&cluster, &users)?;
+            }
+            // The others could not confirm anything to this node. The client tries its next endpoint.
+            if is_own && !cluster.reports.is_empty() {
+                return Err(unavailable(
+                    "This node uses the certificate: name another node in --endpoints",
+                ));
+            }
+            let records = self.service.records(cx);
+            if records.revoked().await?.len() >= REVOKED_MAX {
+                let what = format!("{REVOKED_MAX} certificates are revoked: change the authority");
+                return Err(Error::new(ErrorKind::LimitExceeded, what));
+            }
+            records.revoke(&serial).await?;
+            let mut late = self.publish_records(cx).await;
+            late.retain(|node| !users.contains(node));
+            // The certificate's own node need not confirm, also if it is down or already shut out.
+            let (silent_users, unconfirmed_node_ids): (Vec<u64>, Vec<u64>) = late
+                .into_iter()
+                .partition(|node| security.last_serial(*node).as_ref() == Some(&serial));
+            users.extend(silent_users);
+            let mut states = cluster.reports.values().map(|report| report.security.as_ref());
+            let is_tls_optional = states.any(|state| state.is_none_or(|it| !it.requires_tls));
+            Ok(AdoptionResponse { unconfirmed_node_ids, shut_out_node_ids: users, is_tls_optional })
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use stator_catalog::archives::Filling;
 use stator_catalog::options::TableOptions;
@@ -28,50 +29,58 @@ pub struct StartBulkPutItems {
 }
 
 impl Backups {
-    pub async fn describe_import(
-        &self,
-        request: &DescribeImport,
-        cx: &CallContext,
-    ) -> Result<BulkRecord> {
-        Ok(self.find_bulk_job(JobKind::IMPORT, &request.arn, cx).await?.0)
+    pub fn describe_import<'a>(
+        &'a self,
+        request: &'a DescribeImport,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<BulkRecord>> {
+        Box::pin(async move { Ok(self.find_bulk_job(JobKind::IMPORT, &request.arn, cx).await?.0) })
     }
 
-    pub async fn list_imports(&self, request: &ListImports, cx: &CallContext) -> Result<JobPage> {
-        let (table_name, next_token) =
-            (request.table_name.as_deref(), request.next_token.as_deref());
-        let query = JobQuery { table_name, limit: request.limit, next_token };
-        self.list_bulk_jobs(JobKind::IMPORT, query, cx).await
+    pub fn list_imports<'a>(
+        &'a self,
+        request: &'a ListImports,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<JobPage>> {
+        Box::pin(async move {
+            let (table_name, next_token) =
+                (request.table_name.as_deref(), request.next_token.as_deref());
+            let query = JobQuery { table_name, limit: request.limit, next_token };
+            self.list_bulk_jobs(JobKind::IMPORT, query, cx).await
+        })
     }
 
     /// Creates a table, which clients cannot use until the import has ended. A request of
     /// DynamoDB's API has its own origin, and the stored form of the table's options.
-    pub async fn import_table(
-        &self,
-        request: &ImportTable,
+    pub fn import_table<'a>(
+        &'a self,
+        request: &'a ImportTable,
         given: Option<(JobOrigin, String)>,
-        cx: &CallContext,
-    ) -> Result<BulkRecord> {
-        let (origin, options) = match given {
-            Some((origin, options)) => (origin, Some(options)),
-            None => (JobOrigin::typed(&request.table.table_name, parameters(request))?, None),
-        };
-        if let Some(earlier) = self.earlier_bulk_job(JobKind::IMPORT, &origin, cx).await? {
-            return Ok(earlier);
-        }
-        let from = Location { bucket: request.bucket.clone(), prefix: request.prefix.clone() };
-        let options = Box::pin(self.with_placement(options, request, &from, cx)).await?;
-        let separator = csv_separator(request.csv_delimiter.as_deref())?;
-        let csv = (request.format == ImportFormat::Csv)
-            .then(|| Csv { separator, header: request.csv_header.clone() });
-        let input = Input { from, csv, ..Input::default() };
-        let record = self.new_bulk_job(origin, 0, Work::Import(input));
-        let job = serde_json::to_string(&record).map_err(invalid_json)?;
-        let settings =
-            |first: SettingsRecord| first.with_filling(Some(Filling { job, manifest: None }));
-        let table = request.table.with_stored_indexes(&request.vector_indexes)?;
-        let TableRecord { id, .. } =
-            self.tables.create_record(&table, settings, options, None, cx).await?;
-        self.store_bulk_job(BulkRecord { table_id: id, ..record }, cx).await
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<BulkRecord>> {
+        Box::pin(async move {
+            let (origin, options) = match given {
+                Some((origin, options)) => (origin, Some(options)),
+                None => (JobOrigin::typed(&request.table.table_name, parameters(request))?, None),
+            };
+            if let Some(earlier) = self.earlier_bulk_job(JobKind::IMPORT, &origin, cx).await? {
+                return Ok(earlier);
+            }
+            let from = Location { bucket: request.bucket.clone(), prefix: request.prefix.clone() };
+            let options = Box::pin(self.with_placement(options, request, &from, cx)).await?;
+            let separator = csv_separator(request.csv_delimiter.as_deref())?;
+            let csv = (request.format == ImportFormat::Csv)
+                .then(|| Csv { separator, header: request.csv_header.clone() });
+            let input = Input { from, csv, ..Input::default() };
+            let record = self.new_bulk_job(origin, 0, Work::Import(input));
+            let job = serde_json::to_string(&record).map_err(invalid_json)?;
+            let settings =
+                |first: SettingsRecord| first.with_filling(Some(Filling { job, manifest: None }));
+            let table = request.table.with_stored_indexes(&request.vector_indexes)?;
+            let TableRecord { id, .. } =
+                self.tables.create_record(&table, settings, options, None, cx).await?;
+            self.store_bulk_job(BulkRecord { table_id: id, ..record }, cx).await
+        })
     }
 
     /// Adds the placement of an imported table to its options.
@@ -122,18 +131,20 @@ impl Backups {
         Ok(labels.pop_first())
     }
 
-    pub async fn start_bulk_put(
-        &self,
-        request: &StartBulkPutItems,
+    pub fn start_bulk_put<'a>(
+        &'a self,
+        request: &'a StartBulkPutItems,
         origin: JobOrigin,
-        cx: &CallContext,
-    ) -> Result<BulkRecord> {
-        if let Some(earlier) = self.earlier_bulk_job(JobKind::BULK_PUT, &origin, cx).await? {
-            return Ok(earlier);
-        }
-        let table = self.open_table(&request.table_name, cx).await?;
-        let work = Work::BulkPut(request.input.clone());
-        self.store_bulk_job(self.new_bulk_job(origin, table.id, work), cx).await
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<BulkRecord>> {
+        Box::pin(async move {
+            if let Some(earlier) = self.earlier_bulk_job(JobKind::BULK_PUT, &origin, cx).await? {
+                return Ok(earlier);
+            }
+            let table = self.open_table(&request.table_name, cx).await?;
+            let work = Work::BulkPut(request.input.clone());
+            self.store_bulk_job(self.new_bulk_job(origin, table.id, work), cx).await
+        })
     }
 }
 

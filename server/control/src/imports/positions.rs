@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::v1::{TrackExportsRequest, TrackExportsResponse};
@@ -32,34 +33,36 @@ impl Record for ExportPosition {
 }
 
 impl Backups {
-    pub async fn track_exports(
-        &self,
+    pub fn track_exports<'a>(
+        &'a self,
         request: TrackExportsRequest,
-        cx: &CallContext,
-    ) -> Result<TrackExportsResponse> {
-        let wait = cx.for_at_most(FORMAT_TIMEOUT, cx.arrived_ns);
-        if !self.service.reaches_format(WITH_CHECKED_BACKUPS, &wait).await {
-            let text = "some nodes run a version before 0.1.3";
-            return Err(Error::new(ErrorKind::UnknownOperation, text));
-        }
-        let table_id = self.tables.existing_table(&request.table_name, cx).await?.id;
-        let old = self.read::<ExportPosition>(&table_id.to_string(), cx).await?;
-        let Some(position) = request.position else {
-            let position = old.map(|it| it.0.position).unwrap_or_default();
-            return Ok(TrackExportsResponse { position });
-        };
-        if position.len() > POSITION_BYTES_MAX {
-            let text = format!("The position is longer than {POSITION_BYTES_MAX} bytes");
-            return Err(Error::validation(text));
-        }
-        if old.is_none() {
-            self.remove_unused_positions(cx).await?;
-        }
-        let new = Stored(ExportPosition { table_id, position }, old.map_or(0, |it| it.1));
-        match self.write(&new, cx).await? {
-            true => Ok(TrackExportsResponse { position: new.0.position }),
-            false => Err(unavailable("Another load of exports writes to this table")),
-        }
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<TrackExportsResponse>> {
+        Box::pin(async move {
+            let wait = cx.for_at_most(FORMAT_TIMEOUT, cx.arrived_ns);
+            if !self.service.reaches_format(WITH_CHECKED_BACKUPS, &wait).await {
+                let text = "some nodes run a version before 0.1.3";
+                return Err(Error::new(ErrorKind::UnknownOperation, text));
+            }
+            let table_id = self.tables.existing_table(&request.table_name, cx).await?.id;
+            let old = self.read::<ExportPosition>(&table_id.to_string(), cx).await?;
+            let Some(position) = request.position else {
+                let position = old.map(|it| it.0.position).unwrap_or_default();
+                return Ok(TrackExportsResponse { position });
+            };
+            if position.len() > POSITION_BYTES_MAX {
+                let text = format!("The position is longer than {POSITION_BYTES_MAX} bytes");
+                return Err(Error::validation(text));
+            }
+            if old.is_none() {
+                self.remove_unused_positions(cx).await?;
+            }
+            let new = Stored(ExportPosition { table_id, position }, old.map_or(0, |it| it.1));
+            match self.write(&new, cx).await? {
+                true => Ok(TrackExportsResponse { position: new.0.position }),
+                false => Err(unavailable("Another load of exports writes to this table")),
+            }
+        })
     }
 
     /// Removes the records of deleted tables. This bounds their number by that of the tables.

@@ -14,8 +14,9 @@ use stator_catalog::records::TableRecord;
 use stator_files::{Compression, Options};
 use stator_model::api::{BatchWriteItem, WriteRequest};
 use stator_model::schema::TableStatus;
-use stator_model::{ErrorKind, Result};
+use stator_model::{ErrorKind, Request, Result};
 use stator_server_data::errors::unavailable;
+use stator_server_data::routing::answer_of;
 use stator_server_data::snapshots::pace::Pace;
 use tokio::time::Instant;
 
@@ -271,14 +272,16 @@ impl Attempt<'_> {
     /// Returns why an item is refused, if one is.
     async fn put(&self, batch: &[(u64, WriteRequest)]) -> Result<Option<String>, Stop> {
         let (name, puts) = (&self.record.table_name, batch.iter().map(|(_, put)| put.clone()));
-        let request_items = [(name.clone(), puts.collect())].into();
-        let mut request = BatchWriteItem { request_items, ..BatchWriteItem::default() };
+        let request_for =
+            |request_items| Request::from(BatchWriteItem { request_items, ..Default::default() });
+        let mut request = request_for([(name.clone(), puts.collect())].into());
         loop {
             let cx = self.backups.context().with_pins();
             cx.pin_table(name, self.record.table_id);
-            match self.backups.service.batch_write_item(&request, &cx).await {
+            let answer = self.backups.service.perform_request(&request, &cx).await;
+            match answer.and_then(answer_of::<BatchWriteItem>) {
                 Ok(answer) if answer.unprocessed_items.is_empty() => return Ok(None),
-                Ok(answer) => request.request_items = answer.unprocessed_items,
+                Ok(answer) => request = request_for(answer.unprocessed_items),
                 Err(error) => match error.kind() {
                     ErrorKind::Validation | ErrorKind::ItemCollectionSizeLimitExceeded => {
                         return Ok(Some(error.message().to_owned()));

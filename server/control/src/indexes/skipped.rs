@@ -74,7 +74,8 @@ impl SkippedItemsJob {
             exclusive_start_key: counting.last_key.clone(),
             ..Scan::default()
         };
-        let page = self.service.scan(&scan, &self.service.background_context(PAGE_TIMEOUT)).await?;
+        let page =
+            self.service.perform(&scan, &self.service.background_context(PAGE_TIMEOUT)).await?;
         counting.count = with_items(counting.count.clone(), &it.index, &page.items)?;
         counting.pages = counting.pages.saturating_add(1);
         counting.last_key = page.last_evaluated_key;

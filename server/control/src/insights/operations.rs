@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use stator_catalog::options::insights::{Switch, switches};
 use stator_catalog::records::TableRecord;
 use stator_model::{Error, ErrorKind, Result};
@@ -50,52 +51,58 @@ pub struct ListInsights {
 }
 
 impl TableOperations {
-    pub async fn update_insights(
-        &self,
-        UpdateInsights { target, is_enabled }: &UpdateInsights,
-        cx: &CallContext,
-    ) -> Result<()> {
-        let switch = Switch { is_enabled: *is_enabled, changed_ms: self.clock.wall_ms() };
-        let changed = self.change_options(&target.table_name, cx, |options, table| {
-            target.check_index(table)?;
-            options.insights = switches(table);
-            options.insights.insert(target.index_name.clone(), switch);
-            Ok(())
-        });
-        changed.await
+    pub fn update_insights<'a>(
+        &'a self,
+        UpdateInsights { target, is_enabled }: &'a UpdateInsights,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let switch = Switch { is_enabled: *is_enabled, changed_ms: self.clock.wall_ms() };
+            let changed = self.change_options(&target.table_name, cx, |options, table| {
+                target.check_index(table)?;
+                options.insights = switches(table);
+                options.insights.insert(target.index_name.clone(), switch);
+                Ok(())
+            });
+            changed.await
+        })
     }
 
     /// `None` if the target was never switched.
-    pub async fn describe_insights(
-        &self,
-        target: &InsightsTarget,
-        cx: &CallContext,
-    ) -> Result<Option<Switch>> {
-        let table = self.existing_table(&target.table_name, cx).await?;
-        target.check_index(&table)?;
-        Ok(switches(&table).remove(&target.index_name))
+    pub fn describe_insights<'a>(
+        &'a self,
+        target: &'a InsightsTarget,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<Option<Switch>>> {
+        Box::pin(async move {
+            let table = self.existing_table(&target.table_name, cx).await?;
+            target.check_index(&table)?;
+            Ok(switches(&table).remove(&target.index_name))
+        })
     }
 
     /// Returns a page of the targets that have insights enabled, and the token of the next page.
-    pub async fn list_insights(
-        &self,
-        request: &ListInsights,
-        cx: &CallContext,
-    ) -> Result<(Vec<InsightsTarget>, Option<String>)> {
-        let tables: Vec<Arc<TableRecord>> = match &request.table_name {
-            Some(name) => vec![self.existing_table(name, cx).await?.into()],
-            None => self.service.read_tables(cx, |all| all.all().cloned().collect()).await?,
-        };
-        let enabled = tables.iter().flat_map(|table| {
-            let enabled = switches(table).into_iter().filter(|(_, switch)| switch.is_enabled);
-            enabled.map(|(index_name, _)| InsightsTarget {
-                table_name: table.name.clone(),
-                index_name,
-            })
-        });
-        let mut enabled = enabled.filter(|target| target.token() > request.after);
-        let page: Vec<_> = enabled.by_ref().take(request.limit).collect();
-        let next_token = enabled.next().and(page.last()).map(InsightsTarget::token);
-        Ok((page, next_token))
+    pub fn list_insights<'a>(
+        &'a self,
+        request: &'a ListInsights,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<(Vec<InsightsTarget>, Option<String>)>> {
+        Box::pin(async move {
+            let tables: Vec<Arc<TableRecord>> = match &request.table_name {
+                Some(name) => vec![self.existing_table(name, cx).await?.into()],
+                None => self.service.read_tables(cx, |all| all.all().cloned().collect()).await?,
+            };
+            let enabled = tables.iter().flat_map(|table| {
+                let enabled = switches(table).into_iter().filter(|(_, switch)| switch.is_enabled);
+                enabled.map(|(index_name, _)| InsightsTarget {
+                    table_name: table.name.clone(),
+                    index_name,
+                })
+            });
+            let mut enabled = enabled.filter(|target| target.token() > request.after);
+            let page: Vec<_> = enabled.by_ref().take(request.limit).collect();
+            let next_token = enabled.next().and(page.last()).map(InsightsTarget::token);
+            Ok((page, next_token))
+        })
     }
 }

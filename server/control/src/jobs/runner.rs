@@ -33,7 +33,7 @@ pub struct Runner {
 
 impl Runner {
     /// The task that runs `job`. Dropping it cancels all steps.
-    pub fn task<J: Job>(&self, name: &'static str, job: J) -> Task {
+    pub(crate) fn task<J: Job>(&self, name: &'static str, job: J) -> Task {
         let job = ObservedJob::new(name, job);
         self.observers.lock().push(job.clone());
         let runner = self.clone();

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::future::BoxFuture;
 use stator_catalog::archives::{Document, SETTINGS_UPLOAD};
 use stator_catalog::nodes::NodeState;
 use stator_catalog::options::TableOptions;
@@ -32,8 +33,10 @@ const FAILURES_MAX: usize = 20;
 
 impl Membership {
     /// Reads the catalog, and asks all nodes for their replicas.
-    pub async fn cluster_state(&self, cx: &CallContext) -> ClusterState {
-        ClusterState::read(&self.service, &self.status, || known_nodes(self), cx).await
+    pub fn cluster_state<'a>(&'a self, cx: &'a CallContext) -> BoxFuture<'a, ClusterState> {
+        Box::pin(async move {
+            ClusterState::read(&self.service, &self.status, || known_nodes(self), cx).await
+        })
     }
 
     /// The tables with splits to report. Empty if this cluster cannot split.
@@ -48,136 +51,143 @@ impl Membership {
 }
 
 /// Describes which nodes serve a table, for clients that call the leaders directly.
-pub async fn describe_routes(
-    membership: &Membership,
-    name: &str,
-    cx: &CallContext,
-) -> Result<v1::DescribeRoutesResponse> {
-    let table = membership.service.table(name, cx).await?;
-    membership.refresh_leaders(&table.record).await;
-    let mut nodes = BTreeMap::new();
-    let mut partitions = Vec::new();
-    // A client keeps its own endpoint if the node does not know the address that reaches it.
-    let has_endpoints = membership.peers.is_some() && !membership.config.lacks_address();
-    for partition in table.partitions() {
-        let leader = membership.route_leader(partition);
-        for member in partition.members.iter().filter(|_| has_endpoints) {
-            if let Some(endpoint) = membership.endpoint_of(member.node) {
-                nodes.insert(member.node, endpoint);
+pub fn describe_routes<'a>(
+    membership: &'a Membership,
+    name: &'a str,
+    cx: &'a CallContext,
+) -> BoxFuture<'a, Result<v1::DescribeRoutesResponse>> {
+    Box::pin(async move {
+        let table = membership.service.table(name, cx).await?;
+        membership.refresh_leaders(&table.record).await;
+        let mut nodes = BTreeMap::new();
+        let mut partitions = Vec::new();
+        // A client keeps its own endpoint if the node does not know the address that reaches it.
+        let has_endpoints = membership.peers.is_some() && !membership.config.lacks_address();
+        for partition in table.partitions() {
+            let leader = membership.route_leader(partition);
+            for member in partition.members.iter().filter(|_| has_endpoints) {
+                if let Some(endpoint) = membership.endpoint_of(member.node) {
+                    nodes.insert(member.node, endpoint);
+                }
             }
+            partitions.push(v1::PartitionRoute {
+                group: partition.group.0,
+                first_hash: partition.first_hash,
+                last_hash: partition.last_hash,
+                leader_node_id: leader.map(|leader| leader.0),
+                replica_node_ids: partition.members.iter().map(|member| member.node.0).collect(),
+            });
         }
-        partitions.push(v1::PartitionRoute {
-            group: partition.group.0,
-            first_hash: partition.first_hash,
-            last_hash: partition.last_hash,
-            leader_node_id: leader.map(|leader| leader.0),
-            replica_node_ids: partition.members.iter().map(|member| member.node.0).collect(),
+        let nodes = nodes.into_iter().map(|(node, endpoint)| v1::NodeEndpoint {
+            node_id: node.0,
+            endpoint,
+            zone: String::new(),
         });
-    }
-    let nodes = nodes.into_iter().map(|(node, endpoint)| v1::NodeEndpoint {
-        node_id: node.0,
-        endpoint,
-        zone: String::new(),
-    });
-    Ok(v1::DescribeRoutesResponse {
-        table_id: table.record.id,
-        key_schema: Some(table.schema().clone().into()),
-        hash_name: stator_model::key::HASH_NAME.to_owned(),
-        generation: 1 + table.record.lineage.parents.len() as u64,
-        nodes: nodes.collect(),
-        partitions,
+        Ok(v1::DescribeRoutesResponse {
+            table_id: table.record.id,
+            key_schema: Some(table.schema().clone().into()),
+            hash_name: stator_model::key::HASH_NAME.to_owned(),
+            generation: 1 + table.record.lineage.parents.len() as u64,
+            nodes: nodes.collect(),
+            partitions,
+        })
     })
 }
 
 /// Describes the state of the cluster. While the catalog has no leader, the description contains
 /// only the nodes that this node knows, and no tables.
-pub async fn describe_cluster(
-    membership: &Membership,
-    cx: &CallContext,
-) -> v1::DescribeClusterResponse {
-    describe_state(membership, &membership.cluster_state(cx).await, cx).await
+pub fn describe_cluster<'a>(
+    membership: &'a Membership,
+    cx: &'a CallContext,
+) -> BoxFuture<'a, v1::DescribeClusterResponse> {
+    Box::pin(
+        async move { describe_state(membership, &membership.cluster_state(cx).await, cx).await },
+    )
 }
 
 /// Like [`describe_cluster`], for a state that has been read.
-pub async fn describe_state(
-    membership: &Membership,
-    cluster: &ClusterState,
-    cx: &CallContext,
-) -> v1::DescribeClusterResponse {
-    let (clocks, jump) = (membership.time.compare(), membership.time.jump());
-    let clocks = clocks.after(jump);
-    let ignored_clock_jump = jump.and_then(|it| {
-        Some(v1::IgnoredClockJump {
-            ahead_ms: it.ahead_ms.try_into().ok()?,
-            accepted_ms: it.accepted_ms(),
-        })
-    });
-    let wrong: BTreeMap<NodeId, i64> = clocks.wrong().collect();
-    let mut evacuations = evacuations(cluster);
-    let (mut nodes, mut removed_nodes) = (Vec::new(), Vec::new());
-    for record in &cluster.nodes {
-        let evacuation = evacuations.remove(&record.id);
-        let list = match record.state {
-            NodeState::Removed if evacuation.is_none() => continue,
-            NodeState::Removed => &mut removed_nodes,
-            _ => &mut nodes,
-        };
-        let is_evacuated = record.state != NodeState::Active && cluster.records.is_ok();
-        list.push(v1::NodeDescription {
-            clock_ahead_ms: wrong.get(&record.id).copied().unwrap_or(0),
-            evacuation: is_evacuated.then(|| evacuation.unwrap_or_default()),
-            ..describe_node(membership, cluster, record)
+pub fn describe_state<'a>(
+    membership: &'a Membership,
+    cluster: &'a ClusterState,
+    cx: &'a CallContext,
+) -> BoxFuture<'a, v1::DescribeClusterResponse> {
+    Box::pin(async move {
+        let (clocks, jump) = (membership.time.compare(), membership.time.jump());
+        let clocks = clocks.after(jump);
+        let ignored_clock_jump = jump.and_then(|it| {
+            Some(v1::IgnoredClockJump {
+                ahead_ms: it.ahead_ms.try_into().ok()?,
+                accepted_ms: it.accepted_ms(),
+            })
         });
-    }
-    #[cfg(feature = "server")]
-    if let Some(security) = nodes.iter_mut().find_map(|node| node.security.as_mut()) {
-        security.problems.extend(membership.policies.problems(cluster.tables()));
-    }
-    // A node that does not vote in the catalog remembers a leader that may be gone.
-    let has_catalog = cluster.records.is_ok()
-        || membership.status.hears_quorum(&membership.service.catalog_configuration());
-    let catalog_leader = membership.router.leader_of(CATALOG_GROUP).filter(|_| has_catalog);
-    let cluster_id = membership.peers.as_ref().and_then(|peers| peers.cluster_id());
-    let (partitions, partition_count) = describe_partitions(cluster);
-    let written = membership.catalog.written_format();
-    let (mut failures, mut settings_problem, mut backup_risks) = (Vec::new(), None, Vec::new());
-    if cluster.records.is_ok() {
-        failures = membership.service.records(cx).failures(FAILURES_MAX).await.unwrap_or_default();
-        settings_problem = settings_backup_problem(membership, cx).await;
-        let now_ms = membership.resources.runtime.clock.wall_ms();
-        backup_risks = read_risks(&membership.service, &mut failures, now_ms, cx).await;
-    }
-    let triggers = describe_triggers(cluster, &membership.service, cx).await;
-    let is_upgrading = (FIRST..NEWEST).contains(&written);
-    v1::DescribeClusterResponse {
-        cluster_id: cluster_id.unwrap_or_default(),
-        answering_node_id: membership.record.id.0,
-        catalog_leader_node_id: catalog_leader.map(|leader| leader.0),
-        format_version: membership.catalog.required_format(),
-        nodes,
-        removed_nodes,
-        partitions,
-        partition_count: u32::try_from(partition_count).unwrap_or(u32::MAX),
-        is_unoptimized: stator_server_data::advice::IS_UNOPTIMIZED,
-        clocks_disagree: !clocks.is_agreed,
-        copies: Some(count_copies(cluster)),
-        strict_zones: cluster.records.as_ref().is_ok_and(|it| it.strict_zones),
-        placement_problems: describe_problems(cluster),
-        sse_table_names: sse_table_names(cluster),
-        enforces_throughput: membership.catalog.enforces_throughput(),
-        backups: membership
-            .status
-            .describe_backups(cluster, ignored_clock_jump.map_or(0, |it| it.ahead_ms)),
-        splits: membership.table_splits(cluster),
-        work: describe_work(cluster, &triggers),
-        triggers,
-        backup_risks,
-        backup_store_warnings: cluster.store_warnings(),
-        ignored_clock_jump,
-        backup_failures: failures.into_iter().map(|failure| failure.text).collect(),
-        settings_backup_problem: settings_problem,
-        upgrade: is_upgrading.then(|| pending_upgrade(cluster, written + 1)),
-    }
+        let wrong: BTreeMap<NodeId, i64> = clocks.wrong().collect();
+        let mut evacuations = evacuations(cluster);
+        let (mut nodes, mut removed_nodes) = (Vec::new(), Vec::new());
+        for record in &cluster.nodes {
+            let evacuation = evacuations.remove(&record.id);
+            let list = match record.state {
+                NodeState::Removed if evacuation.is_none() => continue,
+                NodeState::Removed => &mut removed_nodes,
+                _ => &mut nodes,
+            };
+            let is_evacuated = record.state != NodeState::Active && cluster.records.is_ok();
+            list.push(v1::NodeDescription {
+                clock_ahead_ms: wrong.get(&record.id).copied().unwrap_or(0),
+                evacuation: is_evacuated.then(|| evacuation.unwrap_or_default()),
+                ..describe_node(membership, cluster, record)
+            });
+        }
+        #[cfg(feature = "server")]
+        if let Some(security) = nodes.iter_mut().find_map(|node| node.security.as_mut()) {
+            security.problems.extend(membership.policies.problems(cluster.tables()));
+        }
+        // A node that does not vote in the catalog remembers a leader that may be gone.
+        let has_catalog = cluster.records.is_ok()
+            || membership.status.hears_quorum(&membership.service.catalog_configuration());
+        let catalog_leader = membership.router.leader_of(CATALOG_GROUP).filter(|_| has_catalog);
+        let cluster_id = membership.peers.as_ref().and_then(|peers| peers.cluster_id());
+        let (partitions, partition_count) = describe_partitions(cluster);
+        let written = membership.catalog.written_format();
+        let (mut failures, mut settings_problem, mut backup_risks) = (Vec::new(), None, Vec::new());
+        if cluster.records.is_ok() {
+            failures =
+                membership.service.records(cx).failures(FAILURES_MAX).await.unwrap_or_default();
+            settings_problem = settings_backup_problem(membership, cx).await;
+            let now_ms = membership.resources.runtime.clock.wall_ms();
+            backup_risks = read_risks(&membership.service, &mut failures, now_ms, cx).await;
+        }
+        let triggers = describe_triggers(cluster, &membership.service, cx).await;
+        let is_upgrading = (FIRST..NEWEST).contains(&written);
+        v1::DescribeClusterResponse {
+            cluster_id: cluster_id.unwrap_or_default(),
+            answering_node_id: membership.record.id.0,
+            catalog_leader_node_id: catalog_leader.map(|leader| leader.0),
+            format_version: membership.catalog.required_format(),
+            nodes,
+            removed_nodes,
+            partitions,
+            partition_count: u32::try_from(partition_count).unwrap_or(u32::MAX),
+            is_unoptimized: stator_server_data::advice::IS_UNOPTIMIZED,
+            clocks_disagree: !clocks.is_agreed,
+            copies: Some(count_copies(cluster)),
+            strict_zones: cluster.records.as_ref().is_ok_and(|it| it.strict_zones),
+            placement_problems: describe_problems(cluster),
+            sse_table_names: sse_table_names(cluster),
+            enforces_throughput: membership.catalog.enforces_throughput(),
+            backups: membership
+                .status
+                .describe_backups(cluster, ignored_clock_jump.map_or(0, |it| it.ahead_ms)),
+            splits: membership.table_splits(cluster),
+            work: describe_work(cluster, &triggers),
+            triggers,
+            backup_risks,
+            backup_store_warnings: cluster.store_warnings(),
+            ignored_clock_jump,
+            backup_failures: failures.into_iter().map(|failure| failure.text).collect(),
+            settings_backup_problem: settings_problem,
+            upgrade: is_upgrading.then(|| pending_upgrade(cluster, written + 1)),
+        }
+    })
 }
 
 /// The tables whose owners expect encrypted items and backups.

@@ -88,7 +88,7 @@ impl Membership {
             true => self.with_unique_ids(write_format(written), next),
             false => raise_format(written),
         };
-        let has_stepped = held(Box::pin(self.service.write(&change, &cx.to_catalog())).await)?;
+        let has_stepped = held(self.service.perform(&change, &cx.to_catalog()).await)?;
         if has_stepped && is_required {
             tracing::info!(
                 format = next,

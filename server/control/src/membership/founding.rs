@@ -13,6 +13,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_catalog::records::{CATALOG_GROUP, record_key};
 use stator_consensus::NodeId;
 use stator_machine::random;
@@ -51,25 +52,27 @@ impl Membership {
     ///
     /// # Errors
     /// `node.toml` cannot be written, or the replica cannot be created.
-    pub async fn create_catalog(&self) -> std::result::Result<(), String> {
-        if let Some(peers) = &self.peers {
-            peers.fix_founders();
-        }
-        if !self.holds_catalog() || self.resources.replicas.has_failed(CATALOG_GROUP) {
-            return Ok(());
-        }
-        // Store this node's election and lease durations only for a new replica. For an existing
-        // one, they must come from the catalog.
-        let lengths = self.lengths().filter(|_| self.must_meet());
-        self.store_identities(lengths).map_err(|error| error.to_string())?;
-        let catalog = self.service.catalog_table();
-        let partition = &catalog.partitions()[0];
-        // An added replica may have to wait until its predecessor is deleted, so the rounds create
-        // it.
-        if partition.on(self.record.id).is_some_and(|own| own.replica.added_at() > 0) {
-            return Ok(());
-        }
-        self.lifecycle.create_replica(&catalog.record, partition, true).await
+    pub fn create_catalog(&self) -> BoxFuture<'_, std::result::Result<(), String>> {
+        Box::pin(async move {
+            if let Some(peers) = &self.peers {
+                peers.fix_founders();
+            }
+            if !self.holds_catalog() || self.resources.replicas.has_failed(CATALOG_GROUP) {
+                return Ok(());
+            }
+            // Store this node's election and lease durations only for a new replica. For an existing
+            // one, they must come from the catalog.
+            let lengths = self.lengths().filter(|_| self.must_meet());
+            self.store_identities(lengths).map_err(|error| error.to_string())?;
+            let catalog = self.service.catalog_table();
+            let partition = &catalog.partitions()[0];
+            // An added replica may have to wait until its predecessor is deleted, so the rounds create
+            // it.
+            if partition.on(self.record.id).is_some_and(|own| own.replica.added_at() > 0) {
+                return Ok(());
+            }
+            self.lifecycle.create_replica(&catalog.record, partition, true).await
+        })
     }
 
     /// Stores in `node.toml` the incarnations (data directory ids) of the catalog's founders, the

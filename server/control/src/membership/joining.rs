@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{NodeRecord, record_key};
 use stator_catalog::rules::{LabelledNode, NodeLabels};
@@ -104,75 +105,81 @@ impl Membership {
     ///
     /// # Errors
     /// The request is invalid, the cluster is full, or the catalog does not answer.
-    pub async fn add_node(
-        &self,
+    pub fn add_node<'a>(
+        &'a self,
         request: wire::JoinRequest,
-        cx: &CallContext,
-    ) -> Result<wire::JoinResponse> {
-        if self.peers.is_none() {
-            return Err(Error::validation("it is a server for tests, which cannot form a cluster"));
-        }
-        if self.config.lacks_address() {
-            let why = "it has no address for other nodes: restart it with --advertise HOST:PORT";
-            return Err(Error::validation(why));
-        }
-        let cluster_id = self.peers.as_ref().and_then(|peers| peers.cluster_id());
-        let cluster_id =
-            cluster_id.ok_or_else(|| unavailable("this node has not joined a cluster yet"))?;
-        // Validate the request before allocating a node id, because ids are never reused.
-        if let Some(why) = check_request(&request, Some(Lengths::of(&self.config.consensus()))) {
-            return Err(Error::validation(why));
-        }
-        let names = request.labels.iter().cloned().collect();
-        let labels = NodeLabels { names, is_dedicated: request.is_dedicated };
-        labels.validate()?;
-        let all = self.service.records(cx).all_nodes().await?;
-        let members = || all.iter().filter(|node| node.state != NodeState::Removed);
-        let refusal = |what: String| Err(Error::validation(what));
-        match all.iter().find(|node| node.incarnation == request.incarnation) {
-            Some(known) if known.state == NodeState::Removed => {
-                return refusal(format!(
-                    "its data directory belongs to node {}, which was removed: {JOIN_AGAIN}",
-                    known.id
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<wire::JoinResponse>> {
+        Box::pin(async move {
+            if self.peers.is_none() {
+                return Err(Error::validation(
+                    "it is a server for tests, which cannot form a cluster",
                 ));
             }
-            None if members().count() >= NODES_MAX || all.len() >= KNOWN_NODES_MAX => {
-                return refusal(format!(
-                    "the cluster is full: it has {} nodes, and has had {}",
-                    members().count(),
-                    all.len()
-                ));
+            if self.config.lacks_address() {
+                let why =
+                    "it has no address for other nodes: restart it with --advertise HOST:PORT";
+                return Err(Error::validation(why));
             }
-            _ => {}
-        }
-        let is_taken = |node: &&NodeRecord| {
-            node.address == request.address && node.incarnation != request.incarnation
-        };
-        if let Some(former) = members().find(is_taken) {
-            self.remove_former_node(former, cx).await?;
-        }
-        all.iter().for_each(|node| self.record_node(node.into()));
-        let id = self.id_for(request.incarnation, cx).await?;
-        let record = NodeRecord {
-            id,
-            address: request.address,
-            zone: request.zone,
-            version: request.version,
-            incarnation: request.incarnation,
-            state: NodeState::Active,
-        };
-        let item = LabelledNode { record: record.clone(), labels }.to_item();
-        self.service.records(cx).put(&item).await?;
-        self.record_node((&record).into());
-        let founders = self.dir.iter().flat_map(|dir| dir.identity().catalog);
-        let founders =
-            founders.map(|it| wire::NodeAddress { node_id: it.node_id, address: it.address });
-        let members = Some(roster::to_wire(self.roster()));
-        Ok(wire::JoinResponse {
-            cluster_id,
-            node_id: id.0,
-            catalog_nodes: founders.collect(),
-            members,
+            let cluster_id = self.peers.as_ref().and_then(|peers| peers.cluster_id());
+            let cluster_id =
+                cluster_id.ok_or_else(|| unavailable("this node has not joined a cluster yet"))?;
+            // Validate the request before allocating a node id, because ids are never reused.
+            if let Some(why) = check_request(&request, Some(Lengths::of(&self.config.consensus())))
+            {
+                return Err(Error::validation(why));
+            }
+            let names = request.labels.iter().cloned().collect();
+            let labels = NodeLabels { names, is_dedicated: request.is_dedicated };
+            labels.validate()?;
+            let all = self.service.records(cx).all_nodes().await?;
+            let members = || all.iter().filter(|node| node.state != NodeState::Removed);
+            let refusal = |what: String| Err(Error::validation(what));
+            match all.iter().find(|node| node.incarnation == request.incarnation) {
+                Some(known) if known.state == NodeState::Removed => {
+                    return refusal(format!(
+                        "its data directory belongs to node {}, which was removed: {JOIN_AGAIN}",
+                        known.id
+                    ));
+                }
+                None if members().count() >= NODES_MAX || all.len() >= KNOWN_NODES_MAX => {
+                    return refusal(format!(
+                        "the cluster is full: it has {} nodes, and has had {}",
+                        members().count(),
+                        all.len()
+                    ));
+                }
+                _ => {}
+            }
+            let is_taken = |node: &&NodeRecord| {
+                node.address == request.address && node.incarnation != request.incarnation
+            };
+            if let Some(former) = members().find(is_taken) {
+                self.remove_former_node(former, cx).await?;
+            }
+            all.iter().for_each(|node| self.record_node(node.into()));
+            let id = self.id_for(request.incarnation, cx).await?;
+            let record = NodeRecord {
+                id,
+                address: request.address,
+                zone: request.zone,
+                version: request.version,
+                incarnation: request.incarnation,
+                state: NodeState::Active,
+            };
+            let item = LabelledNode { record: record.clone(), labels }.to_item();
+            self.service.records(cx).put(&item).await?;
+            self.record_node((&record).into());
+            let founders = self.dir.iter().flat_map(|dir| dir.identity().catalog);
+            let founders =
+                founders.map(|it| wire::NodeAddress { node_id: it.node_id, address: it.address });
+            let members = Some(roster::to_wire(self.roster()));
+            Ok(wire::JoinResponse {
+                cluster_id,
+                node_id: id.0,
+                catalog_nodes: founders.collect(),
+                members,
+            })
         })
     }
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use futures::future::BoxFuture;
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{CATALOG_GROUP, NodeRecord};
 use stator_consensus::NodeId;
@@ -22,40 +23,45 @@ mod tests;
 const NAMED_PARTITIONS_MAX: usize = 5;
 
 /// Stores the state of a node, if the cluster can afford it.
-pub async fn set_node_state(
-    membership: &Membership,
+pub fn set_node_state<'a>(
+    membership: &'a Membership,
     request: v1::SetNodeStateRequest,
-    cx: &CallContext,
-) -> Result<v1::SetNodeStateResponse> {
-    let node = NodeId(request.node_id);
-    let state = match request.state() {
-        v1::NodeState::Active => NodeState::Active,
-        v1::NodeState::Draining => NodeState::Draining,
-        v1::NodeState::Removed => NodeState::Removed,
-        v1::NodeState::Unspecified => {
-            let what = "expected active, draining or removed";
-            return Err(Error::validation(format!("invalid node state {}: {what}", request.state)));
-        }
-    };
-    let cluster = membership.cluster_state(cx).await;
-    let record = check_change(&cluster, node, state)?;
-    if record.state == state {
-        return Ok(v1::SetNodeStateResponse {});
-    }
-    if !membership.service.records(cx).set_node_state(node, state).await? {
-        // The node was removed in the meantime.
-        return match state {
-            NodeState::Removed => Ok(v1::SetNodeStateResponse {}),
-            _ => Err(was_removed(node)),
+    cx: &'a CallContext,
+) -> BoxFuture<'a, Result<v1::SetNodeStateResponse>> {
+    Box::pin(async move {
+        let node = NodeId(request.node_id);
+        let state = match request.state() {
+            v1::NodeState::Active => NodeState::Active,
+            v1::NodeState::Draining => NodeState::Draining,
+            v1::NodeState::Removed => NodeState::Removed,
+            v1::NodeState::Unspecified => {
+                let what = "expected active, draining or removed";
+                return Err(Error::validation(format!(
+                    "invalid node state {}: {what}",
+                    request.state
+                )));
+            }
         };
-    }
-    tracing::info!(node = node.0, state = state.name(), "the operator set the state of a node");
-    // A node that removes itself stops in its next round, so that it can send this answer first.
-    if state == NodeState::Removed && node != membership.record.id {
-        let nodes = vec![(&NodeRecord { state, ..record.clone() }).into()];
-        membership.merge_roster(StoredMembers { catalog: None, nodes });
-    }
-    Ok(v1::SetNodeStateResponse {})
+        let cluster = membership.cluster_state(cx).await;
+        let record = check_change(&cluster, node, state)?;
+        if record.state == state {
+            return Ok(v1::SetNodeStateResponse {});
+        }
+        if !membership.service.records(cx).set_node_state(node, state).await? {
+            // The node was removed in the meantime.
+            return match state {
+                NodeState::Removed => Ok(v1::SetNodeStateResponse {}),
+                _ => Err(was_removed(node)),
+            };
+        }
+        tracing::info!(node = node.0, state = state.name(), "the operator set the state of a node");
+        // A node that removes itself stops in its next round, so that it can send this answer first.
+        if state == NodeState::Removed && node != membership.record.id {
+            let nodes = vec![(&NodeRecord { state, ..record.clone() }).into()];
+            membership.merge_roster(StoredMembers { catalog: None, nodes });
+        }
+        Ok(v1::SetNodeStateResponse {})
+    })
 }
 
 /// Checks that a node may get a state, and returns its record.

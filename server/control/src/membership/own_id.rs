@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_catalog::rules::NodeLabels;
 use stator_consensus::NodeId;
 use stator_machine::socket::Dialer;
@@ -50,81 +51,83 @@ impl NodeIdentity {
 
 /// Determines the identity of this node: from its directory, from the list of initial nodes, or by
 /// joining.
-pub async fn determine(
-    config: &NodeConfig,
+pub fn determine<'a>(
+    config: &'a NodeConfig,
     labels: NodeLabels,
-    dir: &DataDir,
-    address: &str,
-    dialer: &Dialer,
-) -> Result<NodeIdentity, StartError> {
-    let identity = dir.identity();
-    let lengths = Lengths::of(&config.consensus());
-    let place = format!("the directory {}", dir.path().display());
-    let agreed = identity.lengths;
-    if let Some(why) = agreed.and_then(|agreed| lengths.refusal("this build", agreed, &place)) {
-        return Err(refused(why));
-    }
-    // Refuse a changed list of initial nodes even before the cluster exists: an earlier start may
-    // have created a catalog replica from the old list.
-    if !identity.catalog.is_empty() && !config.initial_nodes.is_empty() {
-        agrees(config, &identity.catalog, identity.node_id.is_some())?;
-    }
-    let mut members = StoredMembers::read(dir.path()).map_err(refused)?;
-    if let Some(own) = identity.node_id {
-        let (cluster_id, catalog) = (identity.cluster_id, identity.catalog);
-        return Ok(NodeIdentity { own: NodeId(own), cluster_id, catalog, members, labels });
-    }
-    let (own, cluster_id, holders) = if !config.join.is_empty() {
-        let request = wire::JoinRequest {
-            address: address.to_owned(),
-            zone: config.zone.clone().unwrap_or_default(),
-            labels: labels.names.iter().cloned().collect(),
-            is_dedicated: labels.is_dedicated,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            incarnation: identity.incarnation,
-            election_us: lengths.election_us,
-            lease_us: lengths.lease_us,
-        };
-        let uses_tls = config.certs_dir.is_some() && !config.insecure;
-        let joined = ask_to_join(&config.join, request, JOIN_TIMEOUT, dialer, uses_tls)
-            .await
-            .map_err(refused)?;
-        members = joined.members.map(roster::from_wire).unwrap_or_default();
-        let catalog =
-            joined.catalog_nodes.into_iter().map(|node| (NodeId(node.node_id), node.address));
-        (NodeId(joined.node_id), Some(joined.cluster_id), catalog.collect())
-    } else if config.initial_nodes.is_empty() {
-        (NodeId(1), None, vec![(NodeId(1), address.to_owned())])
-    } else {
-        let place = config.initial_nodes.iter().position(|founder| founder == address);
-        let place = place.ok_or_else(|| {
-            refused(format!(
-                "invalid initial_nodes = {}: the list must contain this node's own address, {address}, spelled the same",
-                config.initial_nodes.join(",")
-            ))
-        })?;
-        let founders: Vec<_> =
-            (1..).map(NodeId).zip(config.initial_nodes.iter().cloned()).collect();
-        (NodeId(place as u64 + 1), None, founders.into_iter().take(3).collect())
-    };
-    let holders: Vec<(NodeId, String)> = holders;
-    let founders = (1..).zip(holders).map(|(replica_id, (node, address))| {
-        // An earlier start that failed may have stored the incarnations already.
-        let known = identity.catalog.iter().find(|member| member.node_id == node.0);
-        let incarnation = known.and_then(|member| member.incarnation);
-        CatalogMember { node_id: node.0, replica_id, address, incarnation }
-    });
-    let catalog: Vec<CatalogMember> = founders.collect();
-    let remembered = dir.remember(|identity| {
-        identity.catalog = catalog.clone();
-        // After a successful join, store this node's election and lease durations as the cluster's:
-        // it accepts only nodes whose durations match.
-        if cluster_id.is_some() {
-            identity.lengths = Some(lengths);
+    dir: &'a DataDir,
+    address: &'a str,
+    dialer: &'a Dialer,
+) -> BoxFuture<'a, Result<NodeIdentity, StartError>> {
+    Box::pin(async move {
+        let identity = dir.identity();
+        let lengths = Lengths::of(&config.consensus());
+        let place = format!("the directory {}", dir.path().display());
+        let agreed = identity.lengths;
+        if let Some(why) = agreed.and_then(|agreed| lengths.refusal("this build", agreed, &place)) {
+            return Err(refused(why));
         }
-    });
-    remembered.map_err(refused)?;
-    Ok(NodeIdentity { own, cluster_id, catalog, members, labels })
+        // Refuse a changed list of initial nodes even before the cluster exists: an earlier start may
+        // have created a catalog replica from the old list.
+        if !identity.catalog.is_empty() && !config.initial_nodes.is_empty() {
+            agrees(config, &identity.catalog, identity.node_id.is_some())?;
+        }
+        let mut members = StoredMembers::read(dir.path()).map_err(refused)?;
+        if let Some(own) = identity.node_id {
+            let (cluster_id, catalog) = (identity.cluster_id, identity.catalog);
+            return Ok(NodeIdentity { own: NodeId(own), cluster_id, catalog, members, labels });
+        }
+        let (own, cluster_id, holders) = if !config.join.is_empty() {
+            let request = wire::JoinRequest {
+                address: address.to_owned(),
+                zone: config.zone.clone().unwrap_or_default(),
+                labels: labels.names.iter().cloned().collect(),
+                is_dedicated: labels.is_dedicated,
+                version: env!("CARGO_PKG_VERSION").to_owned(),
+                incarnation: identity.incarnation,
+                election_us: lengths.election_us,
+                lease_us: lengths.lease_us,
+            };
+            let uses_tls = config.certs_dir.is_some() && !config.insecure;
+            let joined = ask_to_join(&config.join, request, JOIN_TIMEOUT, dialer, uses_tls)
+                .await
+                .map_err(refused)?;
+            members = joined.members.map(roster::from_wire).unwrap_or_default();
+            let catalog =
+                joined.catalog_nodes.into_iter().map(|node| (NodeId(node.node_id), node.address));
+            (NodeId(joined.node_id), Some(joined.cluster_id), catalog.collect())
+        } else if config.initial_nodes.is_empty() {
+            (NodeId(1), None, vec![(NodeId(1), address.to_owned())])
+        } else {
+            let place = config.initial_nodes.iter().position(|founder| founder == address);
+            let place = place.ok_or_else(|| {
+                refused(format!(
+                    "invalid initial_nodes = {}: the list must contain this node's own address, {address}, spelled the same",
+                    config.initial_nodes.join(",")
+                ))
+            })?;
+            let founders: Vec<_> =
+                (1..).map(NodeId).zip(config.initial_nodes.iter().cloned()).collect();
+            (NodeId(place as u64 + 1), None, founders.into_iter().take(3).collect())
+        };
+        let holders: Vec<(NodeId, String)> = holders;
+        let founders = (1..).zip(holders).map(|(replica_id, (node, address))| {
+            // An earlier start that failed may have stored the incarnations already.
+            let known = identity.catalog.iter().find(|member| member.node_id == node.0);
+            let incarnation = known.and_then(|member| member.incarnation);
+            CatalogMember { node_id: node.0, replica_id, address, incarnation }
+        });
+        let catalog: Vec<CatalogMember> = founders.collect();
+        let remembered = dir.remember(|identity| {
+            identity.catalog = catalog.clone();
+            // After a successful join, store this node's election and lease durations as the cluster's:
+            // it accepts only nodes whose durations match.
+            if cluster_id.is_some() {
+                identity.lengths = Some(lengths);
+            }
+        });
+        remembered.map_err(refused)?;
+        Ok(NodeIdentity { own, cluster_id, catalog, members, labels })
+    })
 }
 
 /// Refuses a list of initial nodes that has changed.

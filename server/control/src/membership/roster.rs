@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join, join_all};
+use futures::future::{BoxFuture, join, join_all};
 use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::{Configuration, NodeId};
 use stator_model::sync::Mutex;
@@ -116,17 +116,19 @@ impl Membership {
     }
 
     /// Writes `members.toml` if the roster has changed.
-    pub async fn store_roster(&self) {
-        let Some(dir) = self.dir.clone().filter(|_| self.peers.is_some()) else { return };
-        let mut stored = self.roster.stored.clone().lock_owned().await;
-        let members = self.roster();
-        if members == *stored {
-            return;
-        }
-        let store = move |_: &_| members.write(dir.path()).map(|()| *stored = members);
-        if let Ok(Err(error)) = run_on_storage(&self.resources, store).await {
-            tracing::debug!(%error, "cannot store the members of the cluster: will retry");
-        }
+    pub fn store_roster(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Some(dir) = self.dir.clone().filter(|_| self.peers.is_some()) else { return };
+            let mut stored = self.roster.stored.clone().lock_owned().await;
+            let members = self.roster();
+            if members == *stored {
+                return;
+            }
+            let store = move |_: &_| members.write(dir.path()).map(|()| *stored = members);
+            if let Ok(Err(error)) = run_on_storage(&self.resources, store).await {
+                tracing::debug!(%error, "cannot store the members of the cluster: will retry");
+            }
+        })
     }
 
     /// Whether the catalog's last known configuration gives this node a replica that it has not

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_catalog::records::{CATALOG_GROUP, NodeRecord, catalog_schema, record_key};
 use stator_catalog::rules::LabelledNode;
 use stator_model::api::{Query, QueryAnswer};
@@ -105,15 +106,17 @@ impl Membership {
 
     /// Stores that this run has reached the catalog, for a later refusal of the data directory
     /// (R34).
-    pub async fn store_serving(&self) {
-        let Some((peers, dir)) = self.peers.clone().zip(self.dir.clone()) else { return };
-        if peers.runs.is_serving_stored() {
-            return;
-        }
-        let store = move |_: &_| peers.runs.store_serving(dir.path());
-        if let Ok(Err(error)) = run_on_storage(&self.resources, store).await {
-            tracing::debug!(%error, "cannot record that this run serves: will retry");
-        }
+    pub fn store_serving(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Some((peers, dir)) = self.peers.clone().zip(self.dir.clone()) else { return };
+            if peers.runs.is_serving_stored() {
+                return;
+            }
+            let store = move |_: &_| peers.runs.store_serving(dir.path());
+            if let Ok(Err(error)) = run_on_storage(&self.resources, store).await {
+                tracing::debug!(%error, "cannot record that this run serves: will retry");
+            }
+        })
     }
 
     /// Resolves when an unknown node calls this one, so that the next round can look it up in the

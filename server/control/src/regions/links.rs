@@ -141,7 +141,7 @@ impl Links {
     ///
     /// # Errors
     /// The error that the node returns; `UnavailableException` if none can be reached.
-    pub async fn call<Q: Clone, A, F>(
+    pub(crate) async fn call<Q: Clone, A, F>(
         &self,
         region: &str,
         endpoints: &[String],

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_catalog::records::{TableRecord, record_key};
 use stator_catalog::regions::RegionRecord;
 use stator_model::api::regions::is_region_name;
@@ -66,17 +67,19 @@ impl Regions {
     ///
     /// # Errors
     /// `ValidationException` if the region is unknown.
-    pub(crate) async fn find_region(&self, name: &str) -> Result<RegionRecord> {
-        let found = self
-            .service
-            .records(&self.service.background_context(TIMEOUT))
-            .get(record_key("region", name))
-            .await?;
-        let found = found.map(|item| RegionRecord::from_item(&item)).transpose()?;
-        found.filter(|region| !region.is_own).ok_or_else(|| {
-            Error::validation(format!(
-                "Region {name} is not supported. Introduce it first: stator region add {name} URL"
-            ))
+    pub(crate) fn find_region<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<RegionRecord>> {
+        Box::pin(async move {
+            let found = self
+                .service
+                .records(&self.service.background_context(TIMEOUT))
+                .get(record_key("region", name))
+                .await?;
+            let found = found.map(|item| RegionRecord::from_item(&item)).transpose()?;
+            found.filter(|region| !region.is_own).ok_or_else(|| {
+                Error::validation(format!(
+                    "Region {name} is not supported. Introduce it first: stator region add {name} URL"
+                ))
+            })
         })
     }
 
@@ -95,74 +98,78 @@ impl Regions {
     }
 
     /// Introduces this cluster and another one to each other.
-    pub async fn add_region(
-        &self,
+    pub fn add_region<'a>(
+        &'a self,
         request: v1::AddRegionRequest,
-        cx: &CallContext,
-    ) -> Result<v1::AddRegionResponse> {
-        let v1::AddRegionRequest { region_name: name, mut endpoints } = request;
-        check_name(&name)?;
-        if endpoints.is_empty() || !endpoints.iter().all(|endpoint| is_endpoint(endpoint)) {
-            let what = "Specify the other region's endpoints, for example http://10.1.0.1:7400";
-            return Err(Error::validation(what));
-        }
-        let own = self.own_region(cx).await?;
-        if name == own.name {
-            return Err(Error::validation(format!(
-                "{name} is this cluster's own region. Give the name of the other cluster's region. If both have the \
-             same name, start the nodes of one cluster with another --region"
-            )));
-        }
-        let meet = v1::MeetRequest { region_name: name.clone(), from: Some(describe(&own)) };
-        let reply = self.links.call(&name, &endpoints, TIMEOUT, meet, RemoteNode::meet).await;
-        // Report a failure as not applied: nothing was written here, and the `Meet` call is safe to
-        // repeat.
-        let reply = reply.map_err(|error| error.with_applied(Applied::No))?;
-        let answer: v1::MeetResponse = reply.answer;
-        let region = answer
-            .region
-            .ok_or_else(|| Error::internal("the other region did not identify itself"))?;
-        let mut region = record_of(region)?;
-        if region.name != name {
-            return Err(Error::validation(format!("The other cluster's region is not {name}")));
-        }
-        // The other nodes' own addresses may not be reachable from here, so the given endpoints
-        // stay first.
-        endpoints.retain(|endpoint| !region.endpoints.contains(endpoint));
-        region.endpoints.splice(0..0, endpoints);
-        self.store_region(&own, &region, cx).await?;
-        Ok(v1::AddRegionResponse { region: Some(describe(&region)) })
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<v1::AddRegionResponse>> {
+        Box::pin(async move {
+            let v1::AddRegionRequest { region_name: name, mut endpoints } = request;
+            check_name(&name)?;
+            if endpoints.is_empty() || !endpoints.iter().all(|endpoint| is_endpoint(endpoint)) {
+                let what = "Specify the other region's endpoints, for example http://10.1.0.1:7400";
+                return Err(Error::validation(what));
+            }
+            let own = self.own_region(cx).await?;
+            if name == own.name {
+                return Err(Error::validation(format!(
+                    "{name} is this cluster's own region. Give the name of the other cluster's region. If both have the \
+                 same name, start the nodes of one cluster with another --region"
+                )));
+            }
+            let meet = v1::MeetRequest { region_name: name.clone(), from: Some(describe(&own)) };
+            let reply = self.links.call(&name, &endpoints, TIMEOUT, meet, RemoteNode::meet).await;
+            // Report a failure as not applied: nothing was written here, and the `Meet` call is safe to
+            // repeat.
+            let reply = reply.map_err(|error| error.with_applied(Applied::No))?;
+            let answer: v1::MeetResponse = reply.answer;
+            let region = answer
+                .region
+                .ok_or_else(|| Error::internal("the other region did not identify itself"))?;
+            let mut region = record_of(region)?;
+            if region.name != name {
+                return Err(Error::validation(format!("The other cluster's region is not {name}")));
+            }
+            // The other nodes' own addresses may not be reachable from here, so the given endpoints
+            // stay first.
+            endpoints.retain(|endpoint| !region.endpoints.contains(endpoint));
+            region.endpoints.splice(0..0, endpoints);
+            self.store_region(&own, &region, cx).await?;
+            Ok(v1::AddRegionResponse { region: Some(describe(&region)) })
+        })
     }
 
     /// Serves the `Meet` call of another cluster: stores that cluster as a region, and answers with
     /// this cluster's description.
-    pub async fn accept_region(
-        &self,
+    pub fn accept_region<'a>(
+        &'a self,
         request: v1::MeetRequest,
-        cx: &CallContext,
-    ) -> Result<v1::MeetResponse> {
-        let from = request
-            .from
-            .ok_or_else(|| Error::validation("The other region sent no description of itself"))?;
-        let from = record_of(from)?;
-        let own = self.own_region(cx).await?;
-        if from.cluster_id == own.cluster_id {
-            return Err(Error::validation("These endpoints belong to this cluster itself"));
-        }
-        if from.name == own.name {
-            return Err(Error::validation(format!(
-                "Both clusters have the region {}: start the nodes of one of them with another --region",
-                own.name
-            )));
-        }
-        if request.region_name != own.name {
-            return Err(Error::validation(format!(
-                "The other cluster's region is {0}, not {1}: run `stator region add {0} URL`",
-                own.name, request.region_name
-            )));
-        }
-        self.store_region(&own, &from, cx).await?;
-        Ok(v1::MeetResponse { region: Some(describe(&own)) })
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<v1::MeetResponse>> {
+        Box::pin(async move {
+            let from = request.from.ok_or_else(|| {
+                Error::validation("The other region sent no description of itself")
+            })?;
+            let from = record_of(from)?;
+            let own = self.own_region(cx).await?;
+            if from.cluster_id == own.cluster_id {
+                return Err(Error::validation("These endpoints belong to this cluster itself"));
+            }
+            if from.name == own.name {
+                return Err(Error::validation(format!(
+                    "Both clusters have the region {}: start the nodes of one of them with another --region",
+                    own.name
+                )));
+            }
+            if request.region_name != own.name {
+                return Err(Error::validation(format!(
+                    "The other cluster's region is {0}, not {1}: run `stator region add {0} URL`",
+                    own.name, request.region_name
+                )));
+            }
+            self.store_region(&own, &from, cx).await?;
+            Ok(v1::MeetResponse { region: Some(describe(&own)) })
+        })
     }
 
     /// Stores another region in the catalog, and this cluster's own.
@@ -188,51 +195,59 @@ impl Regions {
         self.service.records(cx).put(&region.to_item()).await
     }
 
-    pub async fn list_regions(&self, cx: &CallContext) -> Result<v1::ListRegionsResponse> {
-        let mut regions = self.region_records(cx).await?;
-        // The record has the nodes from the time when a region was last added.
-        if let Some(own) = regions.iter_mut().find(|region| region.is_own) {
-            *own = self.own_region(cx).await?;
-        }
-        Ok(v1::ListRegionsResponse { regions: regions.iter().map(describe).collect() })
+    pub fn list_regions<'a>(
+        &'a self,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<v1::ListRegionsResponse>> {
+        Box::pin(async move {
+            let mut regions = self.region_records(cx).await?;
+            // The record has the nodes from the time when a region was last added.
+            if let Some(own) = regions.iter_mut().find(|region| region.is_own) {
+                *own = self.own_region(cx).await?;
+            }
+            Ok(v1::ListRegionsResponse { regions: regions.iter().map(describe).collect() })
+        })
     }
 
     /// Disconnects another cluster.
-    pub async fn remove_region(
-        &self,
+    pub fn remove_region<'a>(
+        &'a self,
         request: v1::RemoveRegionRequest,
-        cx: &CallContext,
-    ) -> Result<v1::RemoveRegionResponse> {
-        let name = self.find_region(&request.region_name).await?.name;
-        let is_in = |table: &&TableRecord| {
-            let regions = table.settings.regions.as_ref();
-            regions.is_some_and(|regions| regions.others().any(|(region, _)| *region == name))
-        };
-        let tables = self.service.records(cx).tables().await?;
-        let tables: Vec<&TableRecord> = tables.iter().filter(is_in).collect();
-        if !tables.is_empty() && !request.is_lost {
-            let names: Vec<&str> = tables.iter().take(10).map(|table| &table.name[..]).collect();
-            let more = if tables.len() > names.len() { " and others" } else { "" };
-            return Err(Error::new(
-                ErrorKind::ResourceInUse,
-                format!(
-                    "The region {name} still has tables: {}{more}. Remove them from it first, or use --lost if the region is lost for good",
-                    names.join(", ")
-                ),
-            ));
-        }
-        for table in tables {
-            let Some(regions) = &table.settings.regions else { continue };
-            let regions = regions.without_lost(&name, self.clock.wall_ms());
-            let settings = table.settings.with_regions(regions);
-            let new = TableRecord { settings, ..table.clone() };
-            if !self.service.records(cx).change(table, &new).await? {
-                let what =
-                    format!("The table {} was changed at the same time: try again", table.name);
-                return Err(Error::new(ErrorKind::ResourceInUse, what));
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<v1::RemoveRegionResponse>> {
+        Box::pin(async move {
+            let name = self.find_region(&request.region_name).await?.name;
+            let is_in = |table: &&TableRecord| {
+                let regions = table.settings.regions.as_ref();
+                regions.is_some_and(|regions| regions.others().any(|(region, _)| *region == name))
+            };
+            let tables = self.service.records(cx).tables().await?;
+            let tables: Vec<&TableRecord> = tables.iter().filter(is_in).collect();
+            if !tables.is_empty() && !request.is_lost {
+                let names: Vec<&str> =
+                    tables.iter().take(10).map(|table| &table.name[..]).collect();
+                let more = if tables.len() > names.len() { " and others" } else { "" };
+                return Err(Error::new(
+                    ErrorKind::ResourceInUse,
+                    format!(
+                        "The region {name} still has tables: {}{more}. Remove them from it first, or use --lost if the region is lost for good",
+                        names.join(", ")
+                    ),
+                ));
             }
-        }
-        self.service.records(cx).delete(record_key("region", &name)).await?;
-        Ok(v1::RemoveRegionResponse {})
+            for table in tables {
+                let Some(regions) = &table.settings.regions else { continue };
+                let regions = regions.without_lost(&name, self.clock.wall_ms());
+                let settings = table.settings.with_regions(regions);
+                let new = TableRecord { settings, ..table.clone() };
+                if !self.service.records(cx).change(table, &new).await? {
+                    let what =
+                        format!("The table {} was changed at the same time: try again", table.name);
+                    return Err(Error::new(ErrorKind::ResourceInUse, what));
+                }
+            }
+            self.service.records(cx).delete(record_key("region", &name)).await?;
+            Ok(v1::RemoveRegionResponse {})
+        })
     }
 }

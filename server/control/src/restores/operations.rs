@@ -1,5 +1,6 @@
 //! Starts and describes restores. A restore is a new table whose record names what to load.
 
+use futures::future::BoxFuture;
 use stator_backup::{Locator, StoreId, names};
 use stator_catalog::archives::Filling;
 use stator_catalog::options::restore::Overrides;
@@ -127,39 +128,44 @@ impl Source {
 }
 
 impl Backups {
-    pub async fn restore_table_from_backup(
-        &self,
-        request: &RestoreTableFromBackup,
-        overrides: Option<&Overrides>,
-        cx: &CallContext,
-    ) -> Result<RestoreAnswer> {
-        let backup = self.available_backup(&request.backup_arn, cx).await?;
-        let manifest =
-            names::backup(&self.cluster_folder(cx).await?, &backup.table.name, &backup.id);
-        let mut source = Source::of_backup(&backup, manifest)?.without_settings();
-        let current = self.service.table_record(&backup.table.name, cx).await?;
-        if let Some(current) = current.filter(|it| it.created_ms == source.table.created_ms) {
-            source = source.with_label_of(&current)?;
-        }
-        if let Some(overrides) = overrides {
-            overrides.apply(&mut source.table)?;
-        }
-        let start = self.restore(source, &request.target_table_name, request.allows_partial, cx);
-        self.holding(&request.backup_arn, cx, Box::pin(start)).await
+    pub fn restore_table_from_backup<'a>(
+        &'a self,
+        request: &'a RestoreTableFromBackup,
+        overrides: Option<&'a Overrides>,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<RestoreAnswer>> {
+        Box::pin(async move {
+            let backup = self.available_backup(&request.backup_arn, cx).await?;
+            let manifest =
+                names::backup(&self.cluster_folder(cx).await?, &backup.table.name, &backup.id);
+            let mut source = Source::of_backup(&backup, manifest)?.without_settings();
+            let current = self.service.table_record(&backup.table.name, cx).await?;
+            if let Some(current) = current.filter(|it| it.created_ms == source.table.created_ms) {
+                source = source.with_label_of(&current)?;
+            }
+            if let Some(overrides) = overrides {
+                overrides.apply(&mut source.table)?;
+            }
+            let start =
+                self.restore(source, &request.target_table_name, request.allows_partial, cx);
+            self.holding(&request.backup_arn, cx, Box::pin(start)).await
+        })
     }
 
-    pub async fn restore_table_to_point_in_time(
-        &self,
-        request: &RestoreTableToPointInTime,
-        overrides: Option<&Overrides>,
-        cx: &CallContext,
-    ) -> Result<RestoreAnswer> {
-        let mut source =
-            self.source_of_moment(&request.source_table_name, request.moment_ms, cx).await?;
-        if let Some(overrides) = overrides {
-            overrides.apply(&mut source.table)?;
-        }
-        self.restore(source, &request.target_table_name, request.allows_partial, cx).await
+    pub fn restore_table_to_point_in_time<'a>(
+        &'a self,
+        request: &'a RestoreTableToPointInTime,
+        overrides: Option<&'a Overrides>,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<RestoreAnswer>> {
+        Box::pin(async move {
+            let mut source =
+                self.source_of_moment(&request.source_table_name, request.moment_ms, cx).await?;
+            if let Some(overrides) = overrides {
+                overrides.apply(&mut source.table)?;
+            }
+            self.restore(source, &request.target_table_name, request.allows_partial, cx).await
+        })
     }
 
     /// Finds the table that had this name at a moment. By default that is its last one.

@@ -22,7 +22,7 @@ pub(crate) struct AbandonedBatches {
 impl AbandonedBatches {
     pub(crate) async fn read(service: &Service, source: &str, cx: &CallContext) -> Result<Self> {
         let newest_first = Query { scan_index_forward: false, ..summaries(source) };
-        let QueryAnswer { items, count, .. } = or_empty(service.query(&newest_first, cx).await)?;
+        let QueryAnswer { items, count, .. } = or_empty(service.perform(&newest_first, cx).await)?;
         let mut all = Self { count, ..Self::default() };
         for item in items {
             let item = item.decode()?;

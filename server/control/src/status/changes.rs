@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_catalog::moves::{
     NodeReport, ReplicaReport, ReplicaState, ReportChanges, ReportRequest, Reporter,
 };
@@ -13,31 +14,33 @@ use super::StatusReader;
 
 impl StatusReader {
     /// Reports what has changed on this node since the report that the caller has.
-    pub async fn report_changes_here(
+    pub fn report_changes_here(
         &self,
         request: wire::ReportChangesRequest,
-    ) -> wire::ReportChangesResponse {
-        let mut all = self.report_here(&[]).await;
-        let missing = request.missing_node_ids.into_iter().map(NodeId).collect();
-        let request = ReportRequest { known: request.known_sequence, missing };
-        let current = from_report(all.clone());
-        let first = || Reporter::new(self.resources.runtime.clock.wall_ms());
-        let ReportChanges { base, sequence, changed, removed } =
-            self.reporter.lock().get_or_insert_with(first).answer(&request, &current);
-        all.groups.retain(|status| changed.replicas.contains_key(&GroupId(status.group)));
-        all.silent_ms.retain(|node, _| changed.silences.contains_key(&NodeId(*node)));
-        wire::ReportChangesResponse {
-            base_sequence: base,
-            sequence,
-            changed: Some(wire::ReplicaStatusResponse {
-                groups: all.groups,
-                silent_ms: all.silent_ms,
-                free_bytes: all.free_bytes,
-                refuses_entries: all.refuses_entries,
-                ..Default::default()
-            }),
-            removed_groups: removed.into_iter().map(|group| group.0).collect(),
-        }
+    ) -> BoxFuture<'_, wire::ReportChangesResponse> {
+        Box::pin(async move {
+            let mut all = self.report_here(&[]).await;
+            let missing = request.missing_node_ids.into_iter().map(NodeId).collect();
+            let request = ReportRequest { known: request.known_sequence, missing };
+            let current = from_report(all.clone());
+            let first = || Reporter::new(self.resources.runtime.clock.wall_ms());
+            let ReportChanges { base, sequence, changed, removed } =
+                self.reporter.lock().get_or_insert_with(first).answer(&request, &current);
+            all.groups.retain(|status| changed.replicas.contains_key(&GroupId(status.group)));
+            all.silent_ms.retain(|node, _| changed.silences.contains_key(&NodeId(*node)));
+            wire::ReportChangesResponse {
+                base_sequence: base,
+                sequence,
+                changed: Some(wire::ReplicaStatusResponse {
+                    groups: all.groups,
+                    silent_ms: all.silent_ms,
+                    free_bytes: all.free_bytes,
+                    refuses_entries: all.refuses_entries,
+                    ..Default::default()
+                }),
+                removed_groups: removed.into_iter().map(|group| group.0).collect(),
+            }
+        })
     }
 
     /// Asks any node what has changed. `None` if it does not answer.

@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use stator_catalog::moves::Reporter;
 use stator_catalog::records::{CATALOG_GROUP, TableRecord};
 use stator_consensus::{Configuration, GroupId, NodeId};
@@ -104,62 +104,69 @@ impl StatusReader {
 
     /// Returns the states of the replicas on this node: of these groups, or of all if the list is
     /// empty.
-    pub async fn statuses_here(&self, wanted: &[u64]) -> Vec<wire::GroupStatus> {
-        let wanted: BTreeSet<u64> = wanted.iter().copied().collect();
-        let is_wanted = |group: u64| wanted.is_empty() || wanted.contains(&group);
-        let running = &self.resources.replicas;
-        let replicas = match wanted.is_empty() {
-            true => running.all(),
-            false => wanted.iter().filter_map(|group| running.get(GroupId(*group))).collect(),
-        };
-        let are_few = (1..=FEW_GROUPS).contains(&wanted.len());
-        let permit = if are_few { None } else { self.admission.status_read().await };
-        let counters = self.counters_of(&replicas, permit).await;
-        let states = replicas.iter().zip(counters);
-        let mut statuses: Vec<_> =
-            states.map(|(replica, stored)| self.status_of(replica, stored)).collect();
-        let absent = |group: GroupId, role: wire::ReplicaRole| wire::GroupStatus {
-            group: group.0,
-            role: role.into(),
-            ..wire::GroupStatus::default()
-        };
-        let failed = running.failures().into_iter();
-        let failed = failed.map(|(group, _)| absent(group, wire::ReplicaRole::Stopped));
-        // Also report replicas that are in the log but missing from the engine. They cannot be
-        // recreated until the node has read the catalog.
-        let lost = self.lifecycle.lost_replicas().into_iter();
-        let lost = lost.map(|group| absent(group, wire::ReplicaRole::Lacking));
-        statuses.extend(failed.chain(lost).filter(|status| is_wanted(status.group)));
-        statuses
+    pub fn statuses_here<'a>(&'a self, wanted: &'a [u64]) -> BoxFuture<'a, Vec<wire::GroupStatus>> {
+        Box::pin(async move {
+            let wanted: BTreeSet<u64> = wanted.iter().copied().collect();
+            let is_wanted = |group: u64| wanted.is_empty() || wanted.contains(&group);
+            let running = &self.resources.replicas;
+            let replicas = match wanted.is_empty() {
+                true => running.all(),
+                false => wanted.iter().filter_map(|group| running.get(GroupId(*group))).collect(),
+            };
+            let are_few = (1..=FEW_GROUPS).contains(&wanted.len());
+            let permit = if are_few { None } else { self.admission.status_read().await };
+            let counters = self.counters_of(&replicas, permit).await;
+            let states = replicas.iter().zip(counters);
+            let mut statuses: Vec<_> =
+                states.map(|(replica, stored)| self.status_of(replica, stored)).collect();
+            let absent = |group: GroupId, role: wire::ReplicaRole| wire::GroupStatus {
+                group: group.0,
+                role: role.into(),
+                ..wire::GroupStatus::default()
+            };
+            let failed = running.failures().into_iter();
+            let failed = failed.map(|(group, _)| absent(group, wire::ReplicaRole::Stopped));
+            // Also report replicas that are in the log but missing from the engine. They cannot be
+            // recreated until the node has read the catalog.
+            let lost = self.lifecycle.lost_replicas().into_iter();
+            let lost = lost.map(|group| absent(group, wire::ReplicaRole::Lacking));
+            statuses.extend(failed.chain(lost).filter(|status| is_wanted(status.group)));
+            statuses
+        })
     }
 
     /// Returns the states of replicas like [`StatusReader::statuses_here`], with what the
     /// controller needs to know about this node.
-    pub async fn report_here(&self, wanted: &[u64]) -> wire::ReplicaStatusResponse {
-        let groups = self.statuses_here(wanted).await;
-        let now_ns = self.now_ns();
-        let others = self.peers.iter().flat_map(|peers| peers.nodes());
-        wire::ReplicaStatusResponse {
-            node_id: self.resources.own.0,
-            groups,
-            newest_format: self.newest_format,
-            silent_ms: others.map(|node| (node.0, self.liveness.of(node, now_ns).1)).collect(),
-            free_bytes: self.resources.disk_space.beside_reserve(),
-            backup_bytes: self.resources.disk_space.backup_bytes(),
-            store_check: Some(self.last_store_check()),
-            refuses_entries: self.resources.disk_space.full().is_some(),
-            health: self.health.get().filter(|_| wanted.is_empty()).and_then(|report| report()),
-            work: self.work_here(wanted),
-            is_rebuilding: self.lifecycle.is_rebuilding(),
-            transactions: Some(self.metrics.transactions.counts()),
-            security: self.security.as_ref().map(|security| security.report(&self.metrics)),
-            lost_audit_lines: self.metrics.access.lost_audit_lines.get(),
-            unreachable_regions: self.events.unreachable_regions(),
-            compression_pending: self.resources.engine.compression()
-                == CompressionState::AtNextStart,
-            credential_problems: self.credential_problems.lock().clone(),
-            trace_problem: self.tracer.as_ref().and_then(|tracer| tracer.problem()),
-        }
+    pub fn report_here<'a>(
+        &'a self,
+        wanted: &'a [u64],
+    ) -> BoxFuture<'a, wire::ReplicaStatusResponse> {
+        Box::pin(async move {
+            let groups = self.statuses_here(wanted).await;
+            let now_ns = self.now_ns();
+            let others = self.peers.iter().flat_map(|peers| peers.nodes());
+            wire::ReplicaStatusResponse {
+                node_id: self.resources.own.0,
+                groups,
+                newest_format: self.newest_format,
+                silent_ms: others.map(|node| (node.0, self.liveness.of(node, now_ns).1)).collect(),
+                free_bytes: self.resources.disk_space.beside_reserve(),
+                backup_bytes: self.resources.disk_space.backup_bytes(),
+                store_check: Some(self.last_store_check()),
+                refuses_entries: self.resources.disk_space.full().is_some(),
+                health: self.health.get().filter(|_| wanted.is_empty()).and_then(|report| report()),
+                work: self.work_here(wanted),
+                is_rebuilding: self.lifecycle.is_rebuilding(),
+                transactions: Some(self.metrics.transactions.counts()),
+                security: self.security.as_ref().map(|security| security.report(&self.metrics)),
+                lost_audit_lines: self.metrics.access.lost_audit_lines.get(),
+                unreachable_regions: self.events.unreachable_regions(),
+                compression_pending: self.resources.engine.compression()
+                    == CompressionState::AtNextStart,
+                credential_problems: self.credential_problems.lock().clone(),
+                trace_problem: self.tracer.as_ref().and_then(|tracer| tracer.problem()),
+            }
+        })
     }
 
     /// Reads the number and size of the items in these replicas, and their settings.
@@ -299,23 +306,27 @@ impl StatusReader {
     }
 
     /// Returns the report of any node.
-    pub async fn report_of(
-        &self,
+    pub fn report_of<'a>(
+        &'a self,
         at: NodeId,
-        groups: &[u64],
+        groups: &'a [u64],
         timeout: Duration,
-    ) -> Result<wire::ReplicaStatusResponse, CallFailure> {
-        if at == self.resources.own {
-            let report = tokio::time::timeout(timeout, self.report_here(groups)).await;
-            return report.map_err(|_| {
-                CallFailure::NotSent("this node is busy with other requests for its status".into())
-            });
-        }
-        let Some(peers) = &self.peers else {
-            return Err(CallFailure::NotSent("this node has no peers".into()));
-        };
-        let request = wire::ReplicaStatusRequest { groups: groups.to_vec() };
-        peers.replica_status(at, request, timeout).await
+    ) -> BoxFuture<'a, Result<wire::ReplicaStatusResponse, CallFailure>> {
+        Box::pin(async move {
+            if at == self.resources.own {
+                let report = tokio::time::timeout(timeout, self.report_here(groups)).await;
+                return report.map_err(|_| {
+                    CallFailure::NotSent(
+                        "this node is busy with other requests for its status".into(),
+                    )
+                });
+            }
+            let Some(peers) = &self.peers else {
+                return Err(CallFailure::NotSent("this node has no peers".into()));
+            };
+            let request = wire::ReplicaStatusRequest { groups: groups.to_vec() };
+            peers.replica_status(at, request, timeout).await
+        })
     }
 
     /// Returns the reports of several nodes, without the nodes that do not answer.

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use stator_catalog::records::TableRecord;
 use stator_catalog::triggers::TriggerRecord;
 use stator_model::api::TRIGGER_FAILURES_TABLE;
@@ -132,33 +132,35 @@ pub(crate) fn last_error(
 }
 
 /// Omits receivers and errors, because the caller may not be allowed to read the tables.
-pub async fn describe_triggers(
-    cluster: &ClusterState,
-    service: &Service,
-    cx: &CallContext,
-) -> Vec<TriggerHealth> {
-    let leaders = leaders(cluster.reports.values().flat_map(|report| &report.groups));
-    let is_readable = cluster.tables().any(|it| {
-        it.name == TRIGGER_FAILURES_TABLE
-            && it.partitions.iter().any(|partition| leaders.contains_key(&partition.group.0))
-    });
-    let limit = COUNT_TIMEOUT.min(cx.left(service.clock.monotonic_ns()) / 2);
-    let brief = is_readable.then(|| service.background_context(limit));
-    let mut triggers = Vec::new();
-    for table in cluster.tables() {
-        triggers.extend(table.settings.triggers.iter().map(|trigger| (table, trigger)));
-    }
-    let mut all = Vec::new();
-    for some in triggers.chunks(COUNTS_AT_ONCE) {
-        let mut reads = Vec::new();
-        for (table, trigger) in some {
-            reads.push(health(table, trigger, &leaders, service, brief.as_ref()));
+pub fn describe_triggers<'a>(
+    cluster: &'a ClusterState,
+    service: &'a Service,
+    cx: &'a CallContext,
+) -> BoxFuture<'a, Vec<TriggerHealth>> {
+    Box::pin(async move {
+        let leaders = leaders(cluster.reports.values().flat_map(|report| &report.groups));
+        let is_readable = cluster.tables().any(|it| {
+            it.name == TRIGGER_FAILURES_TABLE
+                && it.partitions.iter().any(|partition| leaders.contains_key(&partition.group.0))
+        });
+        let limit = COUNT_TIMEOUT.min(cx.left(service.clock.monotonic_ns()) / 2);
+        let brief = is_readable.then(|| service.background_context(limit));
+        let mut triggers = Vec::new();
+        for table in cluster.tables() {
+            triggers.extend(table.settings.triggers.iter().map(|trigger| (table, trigger)));
         }
-        all.extend(join_all(reads).await);
-    }
-    all.sort_by_cached_key(|it| (trigger_problems(it).is_empty(), Reverse(it.lag_ms)));
-    all.truncate(DESCRIBED_MAX);
-    all
+        let mut all = Vec::new();
+        for some in triggers.chunks(COUNTS_AT_ONCE) {
+            let mut reads = Vec::new();
+            for (table, trigger) in some {
+                reads.push(health(table, trigger, &leaders, service, brief.as_ref()));
+            }
+            all.extend(join_all(reads).await);
+        }
+        all.sort_by_cached_key(|it| (trigger_problems(it).is_empty(), Reverse(it.lag_ms)));
+        all.truncate(DESCRIBED_MAX);
+        all
+    })
 }
 
 /// Reads the table of failures only with a context.

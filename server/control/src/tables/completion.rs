@@ -11,7 +11,7 @@
 use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use stator_catalog::records::TableRecord;
 use stator_model::schema::{IndexStatus, TableStatus};
 use stator_model::sync::Mutex;
@@ -74,19 +74,25 @@ impl TableOperations {
 
     /// Waits for the changes that were answered before this call: those of the tables with these
     /// `names`, or of all tables.
-    pub(crate) async fn await_answered_changes(&self, names: Option<Vec<&str>>, cx: &CallContext) {
-        let Some(answered) = &self.answered else { return };
-        let is_wanted = |changed: &&Arc<TableRecord>| {
-            names.as_ref().is_none_or(|names| names.contains(&changed.name.as_str()))
-        };
-        // Weak references skip the changes that another request removes meanwhile.
-        let wanted: Vec<_> =
-            answered.records().iter().filter(is_wanted).map(Arc::downgrade).collect();
-        for changed in wanted.iter().filter_map(Weak::upgrade) {
-            self.await_completion(&changed, cx).await;
-            // The entry stays until here, so that concurrent requests wait for it too.
-            answered.records().retain(|other| !Arc::ptr_eq(other, &changed));
-        }
+    pub(crate) fn await_answered_changes<'a>(
+        &'a self,
+        names: Option<Vec<&'a str>>,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(answered) = &self.answered else { return };
+            let is_wanted = |changed: &&Arc<TableRecord>| {
+                names.as_ref().is_none_or(|names| names.contains(&changed.name.as_str()))
+            };
+            // Weak references skip the changes that another request removes meanwhile.
+            let wanted: Vec<_> =
+                answered.records().iter().filter(is_wanted).map(Arc::downgrade).collect();
+            for changed in wanted.iter().filter_map(Weak::upgrade) {
+                self.await_completion(&changed, cx).await;
+                // The entry stays until here, so that concurrent requests wait for it too.
+                answered.records().retain(|other| !Arc::ptr_eq(other, &changed));
+            }
+        })
     }
 
     /// Waits until the change that has produced the record `changed` is complete, and until the

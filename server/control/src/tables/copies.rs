@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_catalog::nodes::NodeState;
 use stator_catalog::options::TableOptions;
 use stator_catalog::placement::{self, Candidate};
@@ -52,37 +53,41 @@ impl TableOperations {
         self.create_table(table, creation, cx).await.map(Into::into)
     }
 
-    pub async fn set_cluster_copies(
-        &self,
+    pub fn set_cluster_copies<'a>(
+        &'a self,
         request: v1::SetClusterCopiesRequest,
-        cx: &CallContext,
-    ) -> Result<v1::SetClusterCopiesResponse> {
-        let copies = self.storable_copies(request.copies, cx).await?;
-        self.check_new_copies(None, Some(copies), cx).await?;
-        self.service.records(cx).set_copies(copies).await?;
-        tracing::info!(copies, "the operator set the cluster's number of copies");
-        Ok(v1::SetClusterCopiesResponse {})
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<v1::SetClusterCopiesResponse>> {
+        Box::pin(async move {
+            let copies = self.storable_copies(request.copies, cx).await?;
+            self.check_new_copies(None, Some(copies), cx).await?;
+            self.service.records(cx).set_copies(copies).await?;
+            tracing::info!(copies, "the operator set the cluster's number of copies");
+            Ok(v1::SetClusterCopiesResponse {})
+        })
     }
 
-    pub async fn set_table_copies(
-        &self,
+    pub fn set_table_copies<'a>(
+        &'a self,
         request: v1::SetTableCopiesRequest,
-        cx: &CallContext,
-    ) -> Result<v1::SetTableCopiesResponse> {
-        let name = request.table_name;
-        DescribeTable { table_name: name.clone() }.validate()?;
-        let copies = match request.copies {
-            Some(copies) => Some(self.storable_copies(copies, cx).await?),
-            None => None,
-        };
-        let table = self.existing_table(&name, cx).await?;
-        self.check_new_copies(Some(&table), copies, cx).await?;
-        if table.status == TableStatus::Deleting
-            || !self.service.records(cx).set_table_copies(&table, copies).await?
-        {
-            return Err(busy(&table, "deleted"));
-        }
-        Ok(v1::SetTableCopiesResponse {})
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<v1::SetTableCopiesResponse>> {
+        Box::pin(async move {
+            let name = request.table_name;
+            DescribeTable { table_name: name.clone() }.validate()?;
+            let copies = match request.copies {
+                Some(copies) => Some(self.storable_copies(copies, cx).await?),
+                None => None,
+            };
+            let table = self.existing_table(&name, cx).await?;
+            self.check_new_copies(Some(&table), copies, cx).await?;
+            if table.status == TableStatus::Deleting
+                || !self.service.records(cx).set_table_copies(&table, copies).await?
+            {
+                return Err(busy(&table, "deleted"));
+            }
+            Ok(v1::SetTableCopiesResponse {})
+        })
     }
 
     /// Validates a number of copies, and waits briefly until all nodes can read it (R36).

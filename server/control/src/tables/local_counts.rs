@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use stator_model::api::Scan;
 use stator_model::limits::PAGE_BYTES_MAX;
 use stator_model::schema::TableDescription;
@@ -22,11 +22,17 @@ const TIME_MAX: Duration = Duration::from_secs(1);
 impl TableOperations {
     /// The items and bytes of each local index, in the order of the key schema, where they can be
     /// counted.
-    pub async fn count_local_indexes(&self, table: &TableDescription) -> Vec<Option<(u32, usize)>> {
-        let is_small = (1..=ITEMS_MAX.into()).contains(&table.item_count);
-        let indexes = if is_small { &table.key_schema.local_indexes[..] } else { &[] };
-        let name = &table.table_name;
-        join_all(indexes.iter().map(|index| count(&self.service, name, index.name.clone()))).await
+    pub fn count_local_indexes<'a>(
+        &'a self,
+        table: &'a TableDescription,
+    ) -> BoxFuture<'a, Vec<Option<(u32, usize)>>> {
+        Box::pin(async move {
+            let is_small = (1..=ITEMS_MAX.into()).contains(&table.item_count);
+            let indexes = if is_small { &table.key_schema.local_indexes[..] } else { &[] };
+            let name = &table.table_name;
+            join_all(indexes.iter().map(|index| count(&self.service, name, index.name.clone())))
+                .await
+        })
     }
 }
 
@@ -43,7 +49,7 @@ async fn count(service: &Service, table_name: &str, index_name: String) -> Optio
     let (mut items, mut bytes) = (0, 0);
     loop {
         scan.limit = Some(ITEMS_MAX + 1 - items);
-        let page = service.scan(&scan, &cx).await.ok()?;
+        let page = service.perform(&scan, &cx).await.ok()?;
         items += page.scanned_count;
         for item in &page.items {
             bytes += item.stored_size().ok()?;

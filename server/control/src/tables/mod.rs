@@ -20,6 +20,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_catalog::index_updates::{check_billing, update_global};
 use stator_catalog::indexes::{IndexRecord, entries_of};
 use stator_catalog::options::TableOptions;
@@ -314,11 +315,17 @@ impl TableOperations {
         }
     }
 
-    pub async fn existing_table(&self, name: &str, cx: &CallContext) -> Result<TableRecord> {
-        let record = self.service.table_record(name, cx).await?;
-        record.ok_or_else(|| {
-            let what = format!("Requested resource not found: Table: {name} not found");
-            Error::new(ErrorKind::ResourceNotFound, what).with_code(ErrorCode::TableNotFound)
+    pub fn existing_table<'a>(
+        &'a self,
+        name: &'a str,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<TableRecord>> {
+        Box::pin(async move {
+            let record = self.service.table_record(name, cx).await?;
+            record.ok_or_else(|| {
+                let what = format!("Requested resource not found: Table: {name} not found");
+                Error::new(ErrorKind::ResourceNotFound, what).with_code(ErrorCode::TableNotFound)
+            })
         })
     }
 }

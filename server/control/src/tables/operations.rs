@@ -3,6 +3,7 @@
 //! DynamoDB's API has options that the typed API lacks, and is stricter. The handlers take these
 //! differences as an argument.
 
+use futures::future::BoxFuture;
 use stator_catalog::indexes::IndexRecord;
 use stator_catalog::options::policies::OF_TABLE;
 use stator_catalog::options::{OptionsChange, TableOptions};
@@ -74,53 +75,62 @@ impl From<TableAnswer> for DeleteTableAnswer {
 }
 
 impl TableOperations {
-    pub async fn create_table(
-        &self,
-        table: &CreateTable,
-        TableCreation { options, copies, reports_busy }: TableCreation<'_>,
-        cx: &CallContext,
-    ) -> Result<TableAnswer> {
-        let created = async {
-            if reports_busy
-                && let Some(other) = self.service.table_record(&table.table_name, cx).await?
-                && matches!(other.describe().status, TableStatus::Creating | TableStatus::Deleting)
-            {
-                return Err(busy(&other, "changed"));
+    pub fn create_table<'a>(
+        &'a self,
+        table: &'a CreateTable,
+        TableCreation { options, copies, reports_busy }: TableCreation<'a>,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<TableAnswer>> {
+        Box::pin(async move {
+            let created = async {
+                if reports_busy
+                    && let Some(other) = self.service.table_record(&table.table_name, cx).await?
+                    && matches!(
+                        other.describe().status,
+                        TableStatus::Creating | TableStatus::Deleting
+                    )
+                {
+                    return Err(busy(&other, "changed"));
+                }
+                let needed = options.and_then(TableOptions::first_partitions);
+                let needed = needed.map(|needed| needed.min(self.config.table_partitions));
+                let table =
+                    CreateTable { partitions: table.partitions.or(needed), ..table.clone() };
+                let mut options = options.cloned();
+                if let Some(options) = &mut options {
+                    let change = UpdatePlacement::of_tags(&table.table_name, &options.tags);
+                    apply_placement(&change, options);
+                }
+                if let Some(policy) = options.as_mut().and_then(|it| it.policies.get_mut(OF_TABLE))
+                {
+                    self.check_policy(&policy.text, cx).await?;
+                    policy.revision = self.clock.wall_ms();
+                }
+                let options = options.as_ref().map(TableOptions::to_json).transpose()?;
+                self.create_record(&table, |first| first, options, copies, cx).await
+            };
+            let record = self.await_rival_creation(&table.table_name, created.await, cx).await?;
+            if let Some(options) = options {
+                warn_of_setting_tags(&record, &options.tags);
+                if let Some(policy) = options.policies.get(OF_TABLE) {
+                    super::policies::warn_of_actions(&record.name, OF_TABLE, &policy.text);
+                }
             }
-            let needed = options.and_then(TableOptions::first_partitions);
-            let needed = needed.map(|needed| needed.min(self.config.table_partitions));
-            let table = CreateTable { partitions: table.partitions.or(needed), ..table.clone() };
-            let mut options = options.cloned();
-            if let Some(options) = &mut options {
-                let change = UpdatePlacement::of_tags(&table.table_name, &options.tags);
-                apply_placement(&change, options);
-            }
-            if let Some(policy) = options.as_mut().and_then(|it| it.policies.get_mut(OF_TABLE)) {
-                self.check_policy(&policy.text, cx).await?;
-                policy.revision = self.clock.wall_ms();
-            }
-            let options = options.as_ref().map(TableOptions::to_json).transpose()?;
-            self.create_record(&table, |first| first, options, copies, cx).await
-        };
-        let record = self.await_rival_creation(&table.table_name, created.await, cx).await?;
-        if let Some(options) = options {
-            warn_of_setting_tags(&record, &options.tags);
-            if let Some(policy) = options.policies.get(OF_TABLE) {
-                super::policies::warn_of_actions(&record.name, OF_TABLE, &policy.text);
-            }
-        }
-        self.complete(&record, cx).await;
-        Ok(TableAnswer { table: record.describe(), record, old_options: None })
+            self.complete(&record, cx).await;
+            Ok(TableAnswer { table: record.describe(), record, old_options: None })
+        })
     }
 
-    pub async fn describe_table(
-        &self,
-        request: &DescribeTable,
-        cx: &CallContext,
-    ) -> Result<TableAnswer> {
-        let record = self.existing_table(&request.table_name, cx).await?;
-        let table = self.describe_with_counts(&record).await;
-        Ok(TableAnswer { table, record, old_options: None })
+    pub fn describe_table<'a>(
+        &'a self,
+        request: &'a DescribeTable,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<TableAnswer>> {
+        Box::pin(async move {
+            let record = self.existing_table(&request.table_name, cx).await?;
+            let table = self.describe_with_counts(&record).await;
+            Ok(TableAnswer { table, record, old_options: None })
+        })
     }
 
     pub(crate) async fn list_tables(
@@ -143,52 +153,57 @@ impl TableOperations {
         Ok(ListTablesAnswer { table_names, last_evaluated_table_name })
     }
 
-    pub async fn update_table(
-        &self,
-        request: &UpdateTable,
-        change: Option<&OptionsChange>,
-        cx: &CallContext,
-    ) -> Result<TableAnswer> {
-        let mut old_options = None;
-        let options = |new: &TableRecord| {
-            let Some(change) = change.filter(|it| **it != OptionsChange::default()) else {
-                return Ok(new.options.clone());
+    pub fn update_table<'a>(
+        &'a self,
+        request: &'a UpdateTable,
+        change: Option<&'a OptionsChange>,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<TableAnswer>> {
+        Box::pin(async move {
+            let mut old_options = None;
+            let options = |new: &TableRecord| {
+                let Some(change) = change.filter(|it| **it != OptionsChange::default()) else {
+                    return Ok(new.options.clone());
+                };
+                let old = old_options.insert(TableOptions::of(new)?);
+                old.with(change, new, self.clock.wall_ms())?.to_json().map(Some)
             };
-            let old = old_options.insert(TableOptions::of(new)?);
-            old.with(change, new, self.clock.wall_ms())?.to_json().map(Some)
-        };
-        let record = self.change_table(request, options, cx).await?;
-        let table = self.describe_with_counts(&record).await;
-        self.complete(&record, cx).await;
-        Ok(TableAnswer { table, record, old_options })
+            let record = self.change_table(request, options, cx).await?;
+            let table = self.describe_with_counts(&record).await;
+            self.complete(&record, cx).await;
+            Ok(TableAnswer { table, record, old_options })
+        })
     }
 
     /// `needs_settled` refuses a table that is being changed, as DynamoDB does. Otherwise a broken
     /// table can be deleted.
-    pub async fn delete_table(
-        &self,
-        request: &DeleteTable,
+    pub fn delete_table<'a>(
+        &'a self,
+        request: &'a DeleteTable,
         needs_settled: bool,
-        cx: &CallContext,
-    ) -> Result<TableAnswer> {
-        let mut counted = None;
-        if needs_settled {
-            let record = self.existing_table(&request.table_name, cx).await?;
-            check_settled(&record)?;
-            // Count first: the controller removes the replicas as soon as the record changes.
-            counted = Some(self.describe_with_counts(&record).await);
-        }
-        let record = self.change_record(&request.table_name, "deleted", cx, once_deleted).await?;
-        // Only drop the cached record here. The catalog's leader removes the replicas in the
-        // background.
-        self.catalog.tables.remove(&record.name);
-        let TableDescription { status, replicas, .. } = record.describe();
-        let table = match counted {
-            Some(counted) => TableDescription { status, replicas, ..counted },
-            None => self.describe_with_counts(&record).await,
-        };
-        self.complete(&record, cx).await;
-        Ok(TableAnswer { table, record, old_options: None })
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<TableAnswer>> {
+        Box::pin(async move {
+            let mut counted = None;
+            if needs_settled {
+                let record = self.existing_table(&request.table_name, cx).await?;
+                check_settled(&record)?;
+                // Count first: the controller removes the replicas as soon as the record changes.
+                counted = Some(self.describe_with_counts(&record).await);
+            }
+            let record =
+                self.change_record(&request.table_name, "deleted", cx, once_deleted).await?;
+            // Only drop the cached record here. The catalog's leader removes the replicas in the
+            // background.
+            self.catalog.tables.remove(&record.name);
+            let TableDescription { status, replicas, .. } = record.describe();
+            let table = match counted {
+                Some(counted) => TableDescription { status, replicas, ..counted },
+                None => self.describe_with_counts(&record).await,
+            };
+            self.complete(&record, cx).await;
+            Ok(TableAnswer { table, record, old_options: None })
+        })
     }
 }
 

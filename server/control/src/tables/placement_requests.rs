@@ -3,6 +3,7 @@
 //! The table's options decide, not its tags. UpdatePlacement keeps an existing tag equal to the
 //! setting, but adds none, because Terraform would remove it together with the setting.
 
+use futures::future::BoxFuture;
 use stator_catalog::options::TableOptions;
 use stator_catalog::rules::TablePlacement;
 use stator_model::Result;
@@ -27,13 +28,15 @@ pub(crate) fn apply_placement(change: &UpdatePlacement, options: &mut TableOptio
 }
 
 impl TableOperations {
-    pub async fn set_strict_zones(
-        &self,
+    pub fn set_strict_zones<'a>(
+        &'a self,
         request: v1::SetStrictZonesRequest,
-        cx: &CallContext,
-    ) -> Result<v1::SetStrictZonesResponse> {
-        self.store_strict_zones(request.is_strict, cx).await?;
-        Ok(v1::SetStrictZonesResponse {})
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<v1::SetStrictZonesResponse>> {
+        Box::pin(async move {
+            self.store_strict_zones(request.is_strict, cx).await?;
+            Ok(v1::SetStrictZonesResponse {})
+        })
     }
 
     pub(crate) async fn update_placement(

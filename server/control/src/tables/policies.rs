@@ -1,5 +1,6 @@
 //! Stores the resource policies of tables and streams.
 
+use futures::future::BoxFuture;
 use stator_catalog::options::TableOptions;
 use stator_catalog::options::policies::{
     OF_TABLE, PolicyChange, PolicyOutcome, check_size, has_resource,
@@ -33,31 +34,34 @@ impl TableOperations {
     }
 
     /// Puts or deletes a policy. Also returns the revision that it had before.
-    pub async fn change_policy(
-        &self,
-        table_name: &str,
-        change: &PolicyChange,
-        cx: &CallContext,
-    ) -> Result<(PolicyOutcome, Option<u64>)> {
-        if let Some(text) = &change.text {
-            self.check_policy(text, cx).await?;
-        }
-        let (mut outcome, mut before) = (PolicyOutcome::OtherRevision, None);
-        let options = |record: &TableRecord| {
-            let mut options = TableOptions::of(record)?;
-            before = options.policies.get(&change.resource).map(|it| it.revision);
-            outcome = change.apply(&mut options.policies, self.clock.wall_ms());
-            options.policies.retain(|resource, _| has_resource(record, resource));
-            check_size(&options.policies)?;
-            options.to_json().map(Some)
-        };
-        let update = UpdateTable { table_name: table_name.to_owned(), ..UpdateTable::default() };
-        let record = self.change_table(&update, options, cx).await?;
-        self.complete(&record, cx).await;
-        self.await_table_upload(cx).await;
-        if let (Some(text), PolicyOutcome::Done(_)) = (&change.text, outcome) {
-            warn_of_actions(table_name, &change.resource, text);
-        }
-        Ok((outcome, before))
+    pub fn change_policy<'a>(
+        &'a self,
+        table_name: &'a str,
+        change: &'a PolicyChange,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<(PolicyOutcome, Option<u64>)>> {
+        Box::pin(async move {
+            if let Some(text) = &change.text {
+                self.check_policy(text, cx).await?;
+            }
+            let (mut outcome, mut before) = (PolicyOutcome::OtherRevision, None);
+            let options = |record: &TableRecord| {
+                let mut options = TableOptions::of(record)?;
+                before = options.policies.get(&change.resource).map(|it| it.revision);
+                outcome = change.apply(&mut options.policies, self.clock.wall_ms());
+                options.policies.retain(|resource, _| has_resource(record, resource));
+                check_size(&options.policies)?;
+                options.to_json().map(Some)
+            };
+            let update =
+                UpdateTable { table_name: table_name.to_owned(), ..UpdateTable::default() };
+            let record = self.change_table(&update, options, cx).await?;
+            self.complete(&record, cx).await;
+            self.await_table_upload(cx).await;
+            if let (Some(text), PolicyOutcome::Done(_)) = (&change.text, outcome) {
+                warn_of_actions(table_name, &change.resource, text);
+            }
+            Ok((outcome, before))
+        })
     }
 }

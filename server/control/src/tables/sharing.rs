@@ -1,5 +1,6 @@
 //! Serves ShareTable, by which another region sends the list of a table's regions.
 
+use futures::future::BoxFuture;
 use stator_catalog::records::TableRecord;
 use stator_catalog::regions::RegionsRecord;
 use stator_catalog::settings::SettingsRecord;
@@ -18,70 +19,72 @@ use crate::regions::updates::exists;
 impl TableOperations {
     /// Handles a list of a table's regions from another region. Returns the list as it is known
     /// here afterwards, and whether the table has changed.
-    pub async fn share_table(
-        &self,
+    pub fn share_table<'a>(
+        &'a self,
         request: v1::ShareTableRequest,
-        cx: &CallContext,
-    ) -> Result<(v1::ShareTableResponse, bool)> {
-        let replicas = replicas_from_wire(&request.replicas);
-        let replicas = replicas.ok_or_else(|| {
-            Error::validation(
-                "The other region sent a table setting that this version does not support",
-            )
-        })?;
-        let own = self.regions.own_region(cx).await?.name;
-        let received = RegionsRecord {
-            identity: request.identity,
-            own: own.clone(),
-            replicas,
-            is_deleted: false,
-        };
-        if received.others().count() >= OTHERS_MAX {
-            return Err(Error::validation("The table is in too many regions"));
-        }
-        let record = self.service.table_record(&request.table_name, cx).await?;
-        let is_certified = matches!(cx.caller, Caller::Remote(Identity::Region(_), _));
-        let is_new = received.status() == Some(ReplicaStatus::Creating);
-        let known = record.as_ref().and_then(|record| record.settings.regions.as_ref());
-        let mut has_changed = false;
-        let now = match (&record, known.filter(|known| known.identity == received.identity)) {
-            // The sender was removed, and does not know it yet.
-            (Some(_), Some(known)) if known.has_given_up(&request.region_name) => known.clone(),
-            // A region cannot add itself. One that has the table will announce it (S7).
-            (Some(_), Some(known))
-                if is_certified && !known.replicas.contains_key(&request.region_name) =>
-            {
-                return Err(Error::new(
-                    ErrorKind::AccessDenied,
-                    "The table is not shared with this region",
-                ));
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<(v1::ShareTableResponse, bool)>> {
+        Box::pin(async move {
+            let replicas = replicas_from_wire(&request.replicas);
+            let replicas = replicas.ok_or_else(|| {
+                Error::validation(
+                    "The other region sent a table setting that this version does not support",
+                )
+            })?;
+            let own = self.regions.own_region(cx).await?.name;
+            let received = RegionsRecord {
+                identity: request.identity,
+                own: own.clone(),
+                replicas,
+                is_deleted: false,
+            };
+            if received.others().count() >= OTHERS_MAX {
+                return Err(Error::validation("The table is in too many regions"));
             }
-            (Some(record), Some(known)) => {
-                let new = known.merged_with(&received.replicas);
-                if new != *known && record.status == TableStatus::Active {
-                    let settings = record.settings.with_regions(new.clone());
-                    let changed = TableRecord { settings, ..record.clone() };
-                    if !self.service.records(cx).change(record, &changed).await? {
-                        return Err(busy(&record.name));
-                    }
-                    has_changed = true;
-                    new
-                } else {
-                    known.clone()
+            let record = self.service.table_record(&request.table_name, cx).await?;
+            let is_certified = matches!(cx.caller, Caller::Remote(Identity::Region(_), _));
+            let is_new = received.status() == Some(ReplicaStatus::Creating);
+            let known = record.as_ref().and_then(|record| record.settings.regions.as_ref());
+            let mut has_changed = false;
+            let now = match (&record, known.filter(|known| known.identity == received.identity)) {
+                // The sender was removed, and does not know it yet.
+                (Some(_), Some(known)) if known.has_given_up(&request.region_name) => known.clone(),
+                // A region cannot add itself. One that has the table will announce it (S7).
+                (Some(_), Some(known))
+                    if is_certified && !known.replicas.contains_key(&request.region_name) =>
+                {
+                    return Err(Error::new(
+                        ErrorKind::AccessDenied,
+                        "The table is not shared with this region",
+                    ));
                 }
-            }
-            (Some(record), None) if is_new => return Err(exists(&record.name)),
-            (None, _) if is_new => {
-                self.create_shared_table(request, &received, cx).await?;
-                has_changed = true;
-                received
-            }
-            // This region has deleted the shared table, so answer that it has left. A local table
-            // with the same name is unrelated.
-            _ if received.here().is_some() => received.without(&own),
-            _ => received,
-        };
-        Ok((v1::ShareTableResponse { replicas: replicas_to_wire(&now.replicas) }, has_changed))
+                (Some(record), Some(known)) => {
+                    let new = known.merged_with(&received.replicas);
+                    if new != *known && record.status == TableStatus::Active {
+                        let settings = record.settings.with_regions(new.clone());
+                        let changed = TableRecord { settings, ..record.clone() };
+                        if !self.service.records(cx).change(record, &changed).await? {
+                            return Err(busy(&record.name));
+                        }
+                        has_changed = true;
+                        new
+                    } else {
+                        known.clone()
+                    }
+                }
+                (Some(record), None) if is_new => return Err(exists(&record.name)),
+                (None, _) if is_new => {
+                    self.create_shared_table(request, &received, cx).await?;
+                    has_changed = true;
+                    received
+                }
+                // This region has deleted the shared table, so answer that it has left. A local table
+                // with the same name is unrelated.
+                _ if received.here().is_some() => received.without(&own),
+                _ => received,
+            };
+            Ok((v1::ShareTableResponse { replicas: replicas_to_wire(&now.replicas) }, has_changed))
+        })
     }
 
     /// Creates a table that other regions already have.

@@ -1,6 +1,6 @@
 //! The operations that define and describe vector indexes. The job of global indexes builds them.
 
-use futures::future::{join, join_all};
+use futures::future::{BoxFuture, join, join_all};
 use stator_catalog::index_updates::{check_billing, update_vector};
 use stator_catalog::indexes::entries_of;
 use stator_catalog::options::{OptionsChange, TableOptions};
@@ -42,26 +42,30 @@ impl TableOperations {
     }
 
     /// A request of DynamoDB's API can also `change` options, such as the billing mode.
-    pub async fn update_vector_index(
-        &self,
-        request: &UpdateVectorIndex,
-        change: Option<&OptionsChange>,
-        cx: &CallContext,
-    ) -> Result<TableAnswer> {
-        self.service.await_vector_format(cx).await?;
-        let update = |old: &TableRecord| -> Result<TableRecord> {
-            check_updatable(old, true)?;
-            let (mut new, now_ms) = (old.clone(), self.clock.wall_ms());
-            new.settings = old.settings.with_indexes(update_vector(old, &request.update, now_ms)?);
-            if let Some(change) = change.filter(|it| **it != OptionsChange::default()) {
-                new.options = Some(TableOptions::of(old)?.with(change, &new, now_ms)?.to_json()?);
-            }
-            check_billing(&new).map(|()| new)
-        };
-        let record = self.change_record(&request.table_name, "updated", cx, update).await?;
-        let table = self.describe_with_counts(&record).await;
-        self.complete(&record, cx).await;
-        Ok(TableAnswer { table, record, old_options: None })
+    pub fn update_vector_index<'a>(
+        &'a self,
+        request: &'a UpdateVectorIndex,
+        change: Option<&'a OptionsChange>,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<TableAnswer>> {
+        Box::pin(async move {
+            self.service.await_vector_format(cx).await?;
+            let update = |old: &TableRecord| -> Result<TableRecord> {
+                check_updatable(old, true)?;
+                let (mut new, now_ms) = (old.clone(), self.clock.wall_ms());
+                new.settings =
+                    old.settings.with_indexes(update_vector(old, &request.update, now_ms)?);
+                if let Some(change) = change.filter(|it| **it != OptionsChange::default()) {
+                    new.options =
+                        Some(TableOptions::of(old)?.with(change, &new, now_ms)?.to_json()?);
+                }
+                check_billing(&new).map(|()| new)
+            };
+            let record = self.change_record(&request.table_name, "updated", cx, update).await?;
+            let table = self.describe_with_counts(&record).await;
+            self.complete(&record, cx).await;
+            Ok(TableAnswer { table, record, old_options: None })
+        })
     }
 
     pub(crate) async fn describe_vector_indexes(
@@ -98,13 +102,18 @@ impl TableOperations {
     }
 
     /// Describes a table's vector indexes, with the number and size of their entries.
-    pub async fn count_vector_indexes(&self, table: &TableRecord) -> Vec<VectorIndexDescription> {
-        // Each count can wait for a slow node, and a new region allows only a few seconds for all.
-        let count = |mut it: VectorIndexDescription| async move {
-            let counts = self.count_index(table, &it.index.name).await;
-            (it.item_count, it.size_bytes) = counts;
-            it
-        };
-        join_all(table.vector_indexes().into_iter().map(count)).await
+    pub fn count_vector_indexes<'a>(
+        &'a self,
+        table: &'a TableRecord,
+    ) -> BoxFuture<'a, Vec<VectorIndexDescription>> {
+        Box::pin(async move {
+            // Each count can wait for a slow node, and a new region allows only a few seconds for all.
+            let count = |mut it: VectorIndexDescription| async move {
+                let counts = self.count_index(table, &it.index.name).await;
+                (it.item_count, it.size_bytes) = counts;
+                it
+            };
+            join_all(table.vector_indexes().into_iter().map(count)).await
+        })
     }
 }

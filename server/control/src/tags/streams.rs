@@ -1,6 +1,7 @@
 //! The tags of streams. A new stream has none, and those of an expired stream are deleted with the
 //! next change.
 
+use futures::future::BoxFuture;
 use stator_catalog::options::TableOptions;
 use stator_catalog::options::policies::{OF_TABLE, has_resource};
 use stator_catalog::records::TableRecord;
@@ -25,28 +26,47 @@ fn check_exists(table: &TableRecord, stream: &StreamArn) -> Result<()> {
 }
 
 impl TableOperations {
-    pub async fn stream_tags(&self, stream: &StreamArn, cx: &CallContext) -> Result<Tags> {
-        let table = self.existing_table(&stream.table_name, cx).await?;
-        check_exists(&table, stream)?;
-        Ok(TableOptions::of(&table)?.stream_tags.remove(&stream.label).unwrap_or_default())
+    pub fn stream_tags<'a>(
+        &'a self,
+        stream: &'a StreamArn,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<Tags>> {
+        Box::pin(async move {
+            let table = self.existing_table(&stream.table_name, cx).await?;
+            check_exists(&table, stream)?;
+            Ok(TableOptions::of(&table)?.stream_tags.remove(&stream.label).unwrap_or_default())
+        })
     }
 
-    pub async fn tag_stream(&self, stream: &StreamArn, new: &Tags, cx: &CallContext) -> Result<()> {
-        self.service.await_stream_tags_format(cx).await?;
-        self.change_stream_tags(stream, cx, |tags| tags.extend(new.clone())).await?;
-        for key in new.keys().filter(|key| has_prefix(key)) {
-            tracing::warn!(table = stream.table_name, "the tag {key} has no effect on a stream");
-        }
-        Ok(())
+    pub fn tag_stream<'a>(
+        &'a self,
+        stream: &'a StreamArn,
+        new: &'a Tags,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            self.service.await_stream_tags_format(cx).await?;
+            self.change_stream_tags(stream, cx, |tags| tags.extend(new.clone())).await?;
+            for key in new.keys().filter(|key| has_prefix(key)) {
+                tracing::warn!(
+                    table = stream.table_name,
+                    "the tag {key} has no effect on a stream"
+                );
+            }
+            Ok(())
+        })
     }
 
-    pub async fn untag_stream(
-        &self,
-        stream: &StreamArn,
-        keys: &[String],
-        cx: &CallContext,
-    ) -> Result<()> {
-        self.change_stream_tags(stream, cx, |tags| tags.retain(|key, _| !keys.contains(key))).await
+    pub fn untag_stream<'a>(
+        &'a self,
+        stream: &'a StreamArn,
+        keys: &'a [String],
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            self.change_stream_tags(stream, cx, |tags| tags.retain(|key, _| !keys.contains(key)))
+                .await
+        })
     }
 
     async fn change_stream_tags(

@@ -180,7 +180,7 @@ impl FailureCleanupJob {
             consistent_read: Some(true),
             ..Scan::default()
         };
-        let page = service.scan(&scan, &self.context()).await?;
+        let page = service.perform(&scan, &self.context()).await?;
         // Read them after the page, so that they include the trigger of each item in it.
         let Some(owners) = self.owners().await? else { return Ok(None) };
         // Nothing expires while the clocks disagree, or while the loss cannot be recorded.
@@ -197,7 +197,7 @@ impl FailureCleanupJob {
                 Action::Keep => continue,
                 Action::Retain => {
                     let update = summary_update(key(source, id), "REMOVE expires");
-                    held(service.write(&update, &self.context()).await)?;
+                    held(service.perform(&update, &self.context()).await)?;
                     continue;
                 }
                 Action::Expire if recorded != source => {
@@ -216,7 +216,7 @@ impl FailureCleanupJob {
                 }
                 Action::Expire | Action::ExpireOrphan | Action::Delete => {}
             }
-            service.write(&deletion(key(source, id)), &self.context()).await?;
+            service.perform(&deletion(key(source, id)), &self.context()).await?;
         }
         Ok(page.last_evaluated_key)
     }

@@ -206,12 +206,12 @@ impl<'a> StoredFailures<'a> {
     /// Stores the time of a successful delivery in the last batch, if there is one.
     pub(super) async fn mark_recovered(&self, now_ms: u64) -> Result<()> {
         let last = Query { scan_index_forward: false, limit: Some(1), ..summaries(&self.source) };
-        let page = or_empty(self.service.query(&last, self.cx).await)?;
+        let page = or_empty(self.service.perform(&last, self.cx).await)?;
         let Some(item) = page.items.first() else { return Ok(()) };
         let key = key(&self.source, Fields(&item.decode()?).text("id")?);
         let mut update = summary_update(key, "SET recovered_ms = :ms");
         update.expression_attribute_values.insert(":ms".to_owned(), number(now_ms));
-        held(self.service.write(&update, self.cx).await).map(drop)
+        held(self.service.perform(&update, self.cx).await).map(drop)
     }
 
     pub(super) async fn overview(&self) -> Result<AbandonedBatches> {
@@ -260,7 +260,7 @@ impl<'a> StoredFailures<'a> {
         let mut keys = vec![key(&self.source, &batch.failure.id)];
         keys.extend((0..batch.parts).map(|part| self.part_key(&batch.failure.id, part)));
         for key in keys {
-            self.service.write(&deletion(key), self.cx).await?;
+            self.service.perform(&deletion(key), self.cx).await?;
         }
         Ok(())
     }
@@ -282,21 +282,21 @@ impl<'a> StoredFailures<'a> {
     async fn put(&self, item: &Item) -> Result<()> {
         let item = EncodedItem::encode(item);
         let put = PutItem { table_name: TABLE.to_owned(), item, ..PutItem::default() };
-        self.service.write(&put, self.cx).await.map(drop)
+        self.service.perform(&put, self.cx).await.map(drop)
     }
 
     /// A missing item is empty.
     async fn get(&self, key: Item) -> Result<Item> {
         let table_name = TABLE.to_owned();
         let get = GetItem { table_name, key, consistent_read: true, ..GetItem::default() };
-        let found = self.service.get_item(&get, self.cx).await.map(|answer| answer.item);
+        let found = self.service.perform(&get, self.cx).await.map(|answer| answer.item);
         or_empty(found)?.unwrap_or_default().decode()
     }
 
     async fn page(&self, select: Option<Select>, after: Option<&str>) -> Result<QueryAnswer> {
         let exclusive_start_key = after.map(|id| key(&self.source, id));
         let query = Query { exclusive_start_key, select, ..summaries(&self.source) };
-        or_empty(self.service.query(&query, self.cx).await)
+        or_empty(self.service.perform(&query, self.cx).await)
     }
 }
 

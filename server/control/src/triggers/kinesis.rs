@@ -1,5 +1,6 @@
 //! The Kinesis destination of a table: a trigger with a reserved name, which needs no stream.
 
+use futures::future::BoxFuture;
 use stator_catalog::records::TableRecord;
 use stator_catalog::triggers::{TriggerRecord, TriggerTarget};
 use stator_model::api::KINESIS_TRIGGER;
@@ -61,73 +62,87 @@ fn wrong_state(needed: &str, action: &str) -> Error {
 }
 
 impl TriggerOperations {
-    pub async fn describe_kinesis(
-        &self,
-        table_name: &str,
-        cx: &CallContext,
-    ) -> Result<KinesisDescription> {
-        let table = self.tables.existing_table(table_name, cx).await?;
-        let trigger = table.settings.trigger(KINESIS_TRIGGER);
-        let problem = match trigger {
-            Some(it) if it.is_paused => Some("it is paused".to_owned()),
-            Some(it) => {
-                let statuses = Box::pin(self.tables.status.trigger_statuses(&table)).await;
-                combined(&table, it.id, &leaders(&statuses)).problem
-            }
-            None => None,
-        };
-        let is_enabling = trigger.is_some_and(|it| plan::is_starting(&table, it));
-        let active = trigger.and_then(KinesisDestination::of);
-        let is_other = |arn: &String| active.as_ref().is_none_or(|it| it.stream_arn != *arn);
-        let disabled = table.settings.disabled_kinesis.filter(is_other);
-        Ok(KinesisDescription { active, is_enabling, problem, disabled })
+    pub fn describe_kinesis<'a>(
+        &'a self,
+        table_name: &'a str,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<KinesisDescription>> {
+        Box::pin(async move {
+            let table = self.tables.existing_table(table_name, cx).await?;
+            let trigger = table.settings.trigger(KINESIS_TRIGGER);
+            let problem = match trigger {
+                Some(it) if it.is_paused => Some("it is paused".to_owned()),
+                Some(it) => {
+                    let statuses = Box::pin(self.tables.status.trigger_statuses(&table)).await;
+                    combined(&table, it.id, &leaders(&statuses)).problem
+                }
+                None => None,
+            };
+            let is_enabling = trigger.is_some_and(|it| plan::is_starting(&table, it));
+            let active = trigger.and_then(KinesisDestination::of);
+            let is_other = |arn: &String| active.as_ref().is_none_or(|it| it.stream_arn != *arn);
+            let disabled = table.settings.disabled_kinesis.filter(is_other);
+            Ok(KinesisDescription { active, is_enabling, problem, disabled })
+        })
     }
 
-    pub async fn enable_kinesis(
-        &self,
-        table_name: &str,
-        to: &KinesisDestination,
-        cx: &CallContext,
-    ) -> Result<()> {
-        let define = |table: &TableRecord| {
-            if table.settings.trigger(KINESIS_TRIGGER).is_some() {
-                return Err(wrong_state("DISABLED or ENABLE_FAILED", "ENABLE"));
-            }
-            // Kinesis would accept no change, and only a new destination can correct the ARN.
-            stator_triggers::check_kinesis_arn(&to.stream_arn).map_err(Error::validation)?;
-            let now_ms = self.tables.clock.wall_ms();
-            let new = TriggerRecord::new(KINESIS_TRIGGER.to_owned(), to.target(), None, now_ms);
-            // Only an invalid record counts as an attempt, and it must not block its partition.
-            Ok(TriggerRecord { batch_size: BATCH_SIZE, bisects: true, retries_max: Some(2), ..new })
-        };
-        self.store(table_name, cx, define).await.map(drop)
+    pub fn enable_kinesis<'a>(
+        &'a self,
+        table_name: &'a str,
+        to: &'a KinesisDestination,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let define = |table: &TableRecord| {
+                if table.settings.trigger(KINESIS_TRIGGER).is_some() {
+                    return Err(wrong_state("DISABLED or ENABLE_FAILED", "ENABLE"));
+                }
+                // Kinesis would accept no change, and only a new destination can correct the ARN.
+                stator_triggers::check_kinesis_arn(&to.stream_arn).map_err(Error::validation)?;
+                let now_ms = self.tables.clock.wall_ms();
+                let new = TriggerRecord::new(KINESIS_TRIGGER.to_owned(), to.target(), None, now_ms);
+                // Only an invalid record counts as an attempt, and it must not block its partition.
+                Ok(TriggerRecord {
+                    batch_size: BATCH_SIZE,
+                    bisects: true,
+                    retries_max: Some(2),
+                    ..new
+                })
+            };
+            self.store(table_name, cx, define).await.map(drop)
+        })
     }
 
-    pub async fn update_kinesis(
-        &self,
-        table_name: &str,
-        to: &KinesisDestination,
-        cx: &CallContext,
-    ) -> Result<()> {
-        let define = |table: &TableRecord| {
-            to.find(table, "UPDATE").map(|old| TriggerRecord { target: to.target(), ..old.clone() })
-        };
-        self.store(table_name, cx, define).await.map(drop)
+    pub fn update_kinesis<'a>(
+        &'a self,
+        table_name: &'a str,
+        to: &'a KinesisDestination,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let define = |table: &TableRecord| {
+                to.find(table, "UPDATE")
+                    .map(|old| TriggerRecord { target: to.target(), ..old.clone() })
+            };
+            self.store(table_name, cx, define).await.map(drop)
+        })
     }
 
-    pub async fn disable_kinesis(
-        &self,
-        table_name: &str,
-        to: &KinesisDestination,
-        cx: &CallContext,
-    ) -> Result<()> {
-        let settings = |table: &TableRecord| {
-            to.find(table, "DISABLE").map(|old| table.settings.without_trigger(&old.name))
-        };
-        let table = self.tables.existing_table(table_name, cx).await?;
-        let trigger = to.find(&table, "DISABLE")?;
-        self.change(table_name, cx, settings).await?;
-        self.delete_failures(&table, trigger, cx).await;
-        Ok(())
+    pub fn disable_kinesis<'a>(
+        &'a self,
+        table_name: &'a str,
+        to: &'a KinesisDestination,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let settings = |table: &TableRecord| {
+                to.find(table, "DISABLE").map(|old| table.settings.without_trigger(&old.name))
+            };
+            let table = self.tables.existing_table(table_name, cx).await?;
+            let trigger = to.find(&table, "DISABLE")?;
+            self.change(table_name, cx, settings).await?;
+            self.delete_failures(&table, trigger, cx).await;
+            Ok(())
+        })
     }
 }

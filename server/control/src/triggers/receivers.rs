@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use stator_catalog::triggers::{TriggerRecord, TriggerTarget};
 use stator_proto::peer::v1::check_receiver_request::Receiver;
 use stator_proto::peer::v1::{CheckReceiverRequest, CheckReceiverResponse};
@@ -19,16 +19,25 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl TriggerOperations {
     /// Checks a receiver against the settings of this node, for another one.
-    pub async fn check_receiver(&self, request: CheckReceiverRequest) -> CheckReceiverResponse {
-        let target = match request.receiver {
-            Some(Receiver::Url(url)) => Target::Url { url, secret: request.secret },
-            Some(Receiver::Function(name)) => Target::Function { name },
-            Some(Receiver::KinesisStreamArn(arn)) => {
-                Target::Kinesis(KinesisStream { arn, in_microseconds: false, is_unordered: false })
-            }
-            None => return CheckReceiverResponse { problem: Some("unknown receiver".to_owned()) },
-        };
-        CheckReceiverResponse { problem: self.outbound.check(&target).await.err() }
+    pub fn check_receiver(
+        &self,
+        request: CheckReceiverRequest,
+    ) -> BoxFuture<'_, CheckReceiverResponse> {
+        Box::pin(async move {
+            let target = match request.receiver {
+                Some(Receiver::Url(url)) => Target::Url { url, secret: request.secret },
+                Some(Receiver::Function(name)) => Target::Function { name },
+                Some(Receiver::KinesisStreamArn(arn)) => Target::Kinesis(KinesisStream {
+                    arn,
+                    in_microseconds: false,
+                    is_unordered: false,
+                }),
+                None => {
+                    return CheckReceiverResponse { problem: Some("unknown receiver".to_owned()) };
+                }
+            };
+            CheckReceiverResponse { problem: self.outbound.check(&target).await.err() }
+        })
     }
 
     /// Returns warnings about the other nodes that cannot call a receiver, or were not checked.

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use stator_consensus::{GroupId, Member, NodeId, ReplicaId};
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::peer::v1 as wire;
@@ -154,47 +154,50 @@ impl Verify {
 
     /// Compares all items of a partition's replicas. `None` if this node does not lead the
     /// partition.
-    pub async fn verify_here(
-        &self,
+    pub fn verify_here<'a>(
+        &'a self,
         group: GroupId,
-        cx: &CallContext,
-    ) -> Option<v1::VerifyPartitionResponse> {
-        let replica = self.resources.replicas.get(group).filter(|replica| replica.view.serves())?;
-        let mut answer = v1::VerifyPartitionResponse {
-            group: group.0,
-            table_name: replica.spec.table_name.clone(),
-            verdict: v1::Verdict::Incomplete.into(),
-            ..Default::default()
-        };
-        let found = match self.compare_replicas(&replica, &ALL_HASHES, false, cx).await {
-            Attempt::Done(Ok(found)) => found,
-            Attempt::Done(Err(error)) => {
-                answer.why_not = error.message().to_owned();
-                return Some(answer);
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Option<v1::VerifyPartitionResponse>> {
+        Box::pin(async move {
+            let replica =
+                self.resources.replicas.get(group).filter(|replica| replica.view.serves())?;
+            let mut answer = v1::VerifyPartitionResponse {
+                group: group.0,
+                table_name: replica.spec.table_name.clone(),
+                verdict: v1::Verdict::Incomplete.into(),
+                ..Default::default()
+            };
+            let found = match self.compare_replicas(&replica, &ALL_HASHES, false, cx).await {
+                Attempt::Done(Ok(found)) => found,
+                Attempt::Done(Err(error)) => {
+                    answer.why_not = error.message().to_owned();
+                    return Some(answer);
+                }
+                _ => return None,
+            };
+            self.record_result(&replica, &found).await;
+            answer.index = found.index;
+            if found.verdict.differs {
+                answer.verdict = v1::Verdict::Different.into();
+            } else if found.is_equal() {
+                answer.verdict = v1::Verdict::Equal.into();
             }
-            _ => return None,
-        };
-        self.record_result(&replica, &found).await;
-        answer.index = found.index;
-        if found.verdict.differs {
-            answer.verdict = v1::Verdict::Different.into();
-        } else if found.is_equal() {
-            answer.verdict = v1::Verdict::Equal.into();
-        }
-        let last = replica.compared.last();
-        let reported = found.members.iter().zip(found.sums).map(|(member, summed)| {
-            let counted = summed.sum().map(|sum| sum.counted).unwrap_or_default();
-            v1::ReplicaSum {
-                node_id: member.node.0,
-                sum: summed.sum().map(|sum| sum.sum),
-                item_count: counted.item_count,
-                size_bytes: counted.size_bytes,
-                suspect: last.suspects(member.replica),
-                why_not: summed.reason().unwrap_or_default(),
-            }
-        });
-        answer.replicas = reported.collect();
-        Some(answer)
+            let last = replica.compared.last();
+            let reported = found.members.iter().zip(found.sums).map(|(member, summed)| {
+                let counted = summed.sum().map(|sum| sum.counted).unwrap_or_default();
+                v1::ReplicaSum {
+                    node_id: member.node.0,
+                    sum: summed.sum().map(|sum| sum.sum),
+                    item_count: counted.item_count,
+                    size_bytes: counted.size_bytes,
+                    suspect: last.suspects(member.replica),
+                    why_not: summed.reason().unwrap_or_default(),
+                }
+            });
+            answer.replicas = reported.collect();
+            Some(answer)
+        })
     }
 
     /// Makes the leader of a partition compare all items of its replicas.
@@ -202,30 +205,32 @@ impl Verify {
     /// # Errors
     /// The partition does not exist, no leader was found, or too many partitions are being
     /// compared.
-    pub async fn verify_partition(
-        &self,
+    pub fn verify_partition<'a>(
+        &'a self,
         group: GroupId,
-        cx: &CallContext,
-    ) -> Result<v1::VerifyPartitionResponse> {
-        let now = || self.status.now_ns();
-        let Ok(_permit) = self.requests.try_acquire() else {
-            return Err(Limit::Comparisons.refuse(&self.status.metrics));
-        };
-        let leader_search = cx.for_at_most(LEADER_TIMEOUT, now());
-        loop {
-            if let Some(compared) = self.verify_here(group, cx).await {
-                return Ok(compared);
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<v1::VerifyPartitionResponse>> {
+        Box::pin(async move {
+            let now = || self.status.now_ns();
+            let Ok(_permit) = self.requests.try_acquire() else {
+                return Err(Limit::Comparisons.refuse(&self.status.metrics));
+            };
+            let leader_search = cx.for_at_most(LEADER_TIMEOUT, now());
+            loop {
+                if let Some(compared) = self.verify_here(group, cx).await {
+                    return Ok(compared);
+                }
+                if let Some(leader) = self.leader_of(group).await?
+                    && let Some(compared) = self.verify_on(leader, group, cx).await
+                {
+                    return Ok(compared);
+                }
+                if leader_search.left(now()) <= LEADER_PAUSE {
+                    return Err(unavailable("The partition had no leader in time"));
+                }
+                tokio::time::sleep(LEADER_PAUSE).await;
             }
-            if let Some(leader) = self.leader_of(group).await?
-                && let Some(compared) = self.verify_on(leader, group, cx).await
-            {
-                return Ok(compared);
-            }
-            if leader_search.left(now()) <= LEADER_PAUSE {
-                return Err(unavailable("The partition had no leader in time"));
-            }
-            tokio::time::sleep(LEADER_PAUSE).await;
-        }
+        })
     }
 
     /// Makes a node compare the replicas of a partition. `None` unless it answers as the leader.

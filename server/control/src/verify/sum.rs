@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_consensus::GroupId;
 use stator_proto::peer::v1 as wire;
 use stator_replicas::views::VIEW_LIFETIME;
@@ -26,21 +27,26 @@ const SCARCE_PATIENCE: Duration = Duration::from_millis(500);
 
 impl Verify {
     /// Computes the checksum of the replica here at an entry.
-    pub async fn checksum_here(&self, request: &wire::SumReplicaRequest) -> ChecksumResult {
-        let Some(replica) = self.resources.replicas.get(GroupId(request.group)) else {
-            return ChecksumResult::Unknown(
-                "the node has no replica of the partition, or the replica stopped".into(),
-            );
-        };
-        let summed = async {
-            let view = self.view_at(&replica, request.index).await?;
-            self.compute_checksum(&replica, view, request).await
-        };
-        let result = summed.await.unwrap_or_else(ChecksumResult::Unknown);
-        if request.slowly {
-            self.record_piece(&replica, request.last_hash);
-        }
-        result
+    pub fn checksum_here<'a>(
+        &'a self,
+        request: &'a wire::SumReplicaRequest,
+    ) -> BoxFuture<'a, ChecksumResult> {
+        Box::pin(async move {
+            let Some(replica) = self.resources.replicas.get(GroupId(request.group)) else {
+                return ChecksumResult::Unknown(
+                    "the node has no replica of the partition, or the replica stopped".into(),
+                );
+            };
+            let summed = async {
+                let view = self.view_at(&replica, request.index).await?;
+                self.compute_checksum(&replica, view, request).await
+            };
+            let result = summed.await.unwrap_or_else(ChecksumResult::Unknown);
+            if request.slowly {
+                self.record_piece(&replica, request.last_hash);
+            }
+            result
+        })
     }
 
     /// Returns a view of the replica here at an entry, once it has applied it.

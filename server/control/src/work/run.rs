@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_catalog::mirror::TableMirror;
 use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::GroupId;
@@ -43,47 +44,49 @@ pub struct Accounting {
 
 impl Accounting {
     /// Runs until it is cancelled.
-    pub async fn run(mut self) {
-        let (mut of_records, mut stored) = (Vec::new(), StoredStalls::new(self.now()));
-        let mut led_since = BTreeMap::<GroupId, Duration>::new();
-        loop {
-            let mut all = Vec::new();
-            if self.service.leads_catalog() {
-                // A catalog that cannot be read has finished nothing.
-                of_records = self.observe_records().await.unwrap_or(of_records);
-                all.clone_from(&of_records);
-                self.jobs.iter().for_each(|job| job.observe_steps(&mut all));
-            } else {
-                of_records.clear();
+    pub fn run(mut self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (mut of_records, mut stored) = (Vec::new(), StoredStalls::new(self.now()));
+            let mut led_since = BTreeMap::<GroupId, Duration>::new();
+            loop {
+                let mut all = Vec::new();
+                if self.service.leads_catalog() {
+                    // A catalog that cannot be read has finished nothing.
+                    of_records = self.observe_records().await.unwrap_or(of_records);
+                    all.clone_from(&of_records);
+                    self.jobs.iter().for_each(|job| job.observe_steps(&mut all));
+                } else {
+                    of_records.clear();
+                }
+                all.extend(self.replicas.observe());
+                let divisor = self.service.faults.patience_divisor();
+                all.iter_mut().for_each(|work| work.patience /= divisor);
+                let now = self.now();
+                let with_start =
+                    |group: &GroupId| (*group, led_since.get(group).copied().unwrap_or(now));
+                led_since = self.replicas.led().iter().map(with_start).collect();
+                let has_new_leader = |id: &WorkId| {
+                    let since = led_since.get(&id.group.map_or(CATALOG_GROUP, GroupId));
+                    since.is_some_and(|since| now.saturating_sub(*since) < HANDOVER)
+                };
+                let stuck = self.account.lock().update(all, has_new_leader, now);
+                for Work { id, error, .. } in stuck.into_iter().take(LOGGED_MAX) {
+                    let (kind, table, name) = (id.kind.name(), id.table, id.name);
+                    tracing::warn!(
+                        kind,
+                        table,
+                        name,
+                        group = id.group,
+                        error,
+                        "background work is stuck"
+                    );
+                }
+                if let Err(error) = self.share_stalls(&mut stored).await {
+                    tracing::debug!(%error, "cannot read or store the stalls of background work");
+                }
+                tokio::time::sleep(INTERVAL).await;
             }
-            all.extend(self.replicas.observe());
-            let divisor = self.service.faults.patience_divisor();
-            all.iter_mut().for_each(|work| work.patience /= divisor);
-            let now = self.now();
-            let with_start =
-                |group: &GroupId| (*group, led_since.get(group).copied().unwrap_or(now));
-            led_since = self.replicas.led().iter().map(with_start).collect();
-            let has_new_leader = |id: &WorkId| {
-                let since = led_since.get(&id.group.map_or(CATALOG_GROUP, GroupId));
-                since.is_some_and(|since| now.saturating_sub(*since) < HANDOVER)
-            };
-            let stuck = self.account.lock().update(all, has_new_leader, now);
-            for Work { id, error, .. } in stuck.into_iter().take(LOGGED_MAX) {
-                let (kind, table, name) = (id.kind.name(), id.table, id.name);
-                tracing::warn!(
-                    kind,
-                    table,
-                    name,
-                    group = id.group,
-                    error,
-                    "background work is stuck"
-                );
-            }
-            if let Err(error) = self.share_stalls(&mut stored).await {
-                tracing::debug!(%error, "cannot read or store the stalls of background work");
-            }
-            tokio::time::sleep(INTERVAL).await;
-        }
+        })
     }
 
     fn now(&self) -> Duration {

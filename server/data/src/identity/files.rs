@@ -4,6 +4,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use stator_tls::files::{AUTHORITY, PUBLIC, node_pair};
 use stator_tls::reload::{CHECK_EVERY, Watched};
 
@@ -33,22 +34,26 @@ impl Security {
     }
 
     /// Watches the files until the node stops.
-    pub async fn watch_files(self: Arc<Self>, metrics: Arc<Metrics>) {
-        let mut warned_of = None;
-        for poll in (0..WARNING_POLLS).cycle() {
-            let report = self.report(&metrics);
-            let expiry =
-                report.expires_soon(stator_machine::wall_ms()).then_some(report.first_expiry_ms);
-            let is_new = std::mem::replace(&mut warned_of, expiry) != expiry;
-            if expiry.is_some() && (is_new || poll == 0) {
-                let at = jiff::Timestamp::from_millisecond(report.first_expiry_ms.cast_signed());
-                let (file, at) = (report.first_expiring_file, at.unwrap_or_default());
-                tracing::warn!("the certificate {file} expires at {at}: replace it");
+    pub fn watch_files(self: Arc<Self>, metrics: Arc<Metrics>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut warned_of = None;
+            for poll in (0..WARNING_POLLS).cycle() {
+                let report = self.report(&metrics);
+                let expiry = report
+                    .expires_soon(stator_machine::wall_ms())
+                    .then_some(report.first_expiry_ms);
+                let is_new = std::mem::replace(&mut warned_of, expiry) != expiry;
+                if expiry.is_some() && (is_new || poll == 0) {
+                    let at =
+                        jiff::Timestamp::from_millisecond(report.first_expiry_ms.cast_signed());
+                    let (file, at) = (report.first_expiring_file, at.unwrap_or_default());
+                    tracing::warn!("the certificate {file} expires at {at}: replace it");
+                }
+                tokio::time::sleep(CHECK_EVERY).await;
+                let (this, metrics) = (self.clone(), metrics.clone());
+                let _ = run_blocking(move || this.poll(&metrics, poll)).await;
             }
-            tokio::time::sleep(CHECK_EVERY).await;
-            let (this, metrics) = (self.clone(), metrics.clone());
-            let _ = run_blocking(move || this.poll(&metrics, poll)).await;
-        }
+        })
     }
 
     fn poll(&self, metrics: &Metrics, poll: u32) {

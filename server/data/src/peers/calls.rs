@@ -214,31 +214,35 @@ impl Peers {
     /// # Errors
     /// The call failed, or the node runs an older version.
     #[cfg(feature = "server")]
-    pub async fn describe_activity(
+    pub fn describe_activity(
         &self,
         node: NodeId,
         timeout: Duration,
-    ) -> Result<wire::NodeActivity, CallFailure> {
-        self.call(node, timeout, Client::describe_activity).await
+    ) -> BoxFuture<'_, Result<wire::NodeActivity, CallFailure>> {
+        Box::pin(async move { self.call(node, timeout, Client::describe_activity).await })
     }
 
     /// Reads the wall clock of a node that does not send it with its messages.
-    pub async fn read_clock(&self, node: NodeId, timeout: Duration) {
-        let request = wire::ReplicaStatusRequest { groups: vec![CATALOG_GROUP.0] };
-        if let Ok(wall_ms) = self.call(node, timeout, |client| client.wall_ms(request)).await {
-            self.clock.hear(node, wall_ms);
-        }
+    pub fn read_clock(&self, node: NodeId, timeout: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let request = wire::ReplicaStatusRequest { groups: vec![CATALOG_GROUP.0] };
+            if let Ok(wall_ms) = self.call(node, timeout, |client| client.wall_ms(request)).await {
+                self.clock.hear(node, wall_ms);
+            }
+        })
     }
 
     /// Asks a node for its state, on a new connection from `dialer`.
-    pub async fn report_through(
-        &self,
+    pub fn report_through<'a>(
+        &'a self,
         node: NodeId,
-        dialer: &Dialer,
-    ) -> Result<wire::ReplicaStatusResponse, String> {
-        let address = self.connect_address(node).ok_or("its address is unknown")?;
-        let client = self.client_on(node, connect(&address, dialer).await?);
-        let request = wire::ReplicaStatusRequest { groups: vec![CATALOG_GROUP.0] };
-        client.replica_status(request).await.map_err(|failed| failed.message)
+        dialer: &'a Dialer,
+    ) -> BoxFuture<'a, Result<wire::ReplicaStatusResponse, String>> {
+        Box::pin(async move {
+            let address = self.connect_address(node).ok_or("its address is unknown")?;
+            let client = self.client_on(node, connect(&address, dialer).await?);
+            let request = wire::ReplicaStatusRequest { groups: vec![CATALOG_GROUP.0] };
+            client.replica_status(request).await.map_err(|failed| failed.message)
+        })
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message;
 use stator_model::{Error, Result};
@@ -27,36 +28,46 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 impl Service {
     /// Returns a moment that contains every write answered before this call, and none that begins
     /// after it. The partitions upload it as soon as they can.
-    pub async fn fix_moment(&self, table: &Arc<Table>, cx: &CallContext) -> Result<u64> {
-        let all = || 0..table.partitions().len();
-        let moment_ms = self.close_time(table, all().collect(), 0, cx).await?;
-        self.close_time(table, all().collect(), moment_ms, cx).await?;
-        Ok(moment_ms)
+    pub fn fix_moment<'a>(
+        &'a self,
+        table: &'a Arc<Table>,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(async move {
+            let all = || 0..table.partitions().len();
+            let moment_ms = self.close_time(table, all().collect(), 0, cx).await?;
+            self.close_time(table, all().collect(), moment_ms, cx).await?;
+            Ok(moment_ms)
+        })
     }
 
     /// Makes the partitions at these indexes close a moment, and upload it. Returns their latest
     /// clock.
-    pub async fn close_time(
-        &self,
-        table: &Arc<Table>,
+    pub fn close_time<'a>(
+        &'a self,
+        table: &'a Arc<Table>,
         indexes: Vec<usize>,
         moment_ms: u64,
-        cx: &CallContext,
-    ) -> Result<u64> {
-        self.close_each(table, indexes, CloseTimeRequest { moment_ms, copies_again: false }, cx)
-            .await
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(async move {
+            self.close_each(table, indexes, CloseTimeRequest { moment_ms, copies_again: false }, cx)
+                .await
+        })
     }
 
     /// Makes partitions begin a new history, unless they have since a moment. Needs format 7.
-    pub async fn copy_again(
-        &self,
-        table: &Arc<Table>,
+    pub fn copy_again<'a>(
+        &'a self,
+        table: &'a Arc<Table>,
         indexes: Vec<usize>,
         moment_ms: u64,
-        cx: &CallContext,
-    ) -> Result<()> {
-        let request = CloseTimeRequest { moment_ms, copies_again: true };
-        self.close_each(table, indexes, request, cx).await.map(drop)
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let request = CloseTimeRequest { moment_ms, copies_again: true };
+            self.close_each(table, indexes, request, cx).await.map(drop)
+        })
     }
 
     async fn close_each(

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use stator_catalog::indexes::entries_of;
 use stator_catalog::records::TableRecord;
 use stator_consensus::{GroupId, NodeId};
@@ -151,16 +151,18 @@ impl Service {
 
     /// Waits briefly until all indexes have the writes that this node has answered. A node does
     /// this before it stops, because it does not remember the writes after a restart.
-    pub async fn await_all_indexes(&self) {
-        let cx = &self.background_context(4 * WAIT_MAX);
-        let names = self.recent_writes.table_names(self.clock.monotonic_ns());
-        let waits = names.iter().map(|name| async move {
-            let Ok(table) = self.table(name, cx).await else { return };
-            for index in &table.record.settings.indexes {
-                self.await_index(&table, &index.index.name, cx).await;
-            }
-        });
-        let _ = tokio::time::timeout(WAIT_MAX, join_all(waits)).await;
+    pub fn await_all_indexes(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let cx = &self.background_context(4 * WAIT_MAX);
+            let names = self.recent_writes.table_names(self.clock.monotonic_ns());
+            let waits = names.iter().map(|name| async move {
+                let Ok(table) = self.table(name, cx).await else { return };
+                for index in &table.record.settings.indexes {
+                    self.await_index(&table, &index.index.name, cx).await;
+                }
+            });
+            let _ = tokio::time::timeout(WAIT_MAX, join_all(waits)).await;
+        })
     }
 
     /// Sorts partitions by their leaders. If a leader is unknown, all voters are listed.

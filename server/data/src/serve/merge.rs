@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use stator_model::api::regions::PreparedVersion;
 use stator_model::api::{MergeItems, MergeItemsAnswer};
 use stator_model::{Error, ErrorKind, Result};
@@ -19,61 +20,68 @@ use crate::serve::Service;
 
 impl Service {
     /// Writes the items to the partition that the request names.
-    pub async fn merge_items(
-        &self,
-        request: &MergeItems,
-        cx: &CallContext,
-    ) -> Result<MergeItemsAnswer> {
-        let locate = || async move {
-            let prepare = |table: &Table| {
-                let versions = request.prepare(table.schema())?;
-                let mut partitions = table.partitions().iter();
-                let index = partitions.position(|it| it.group.0 == request.partition);
-                let index = index.ok_or_else(|| {
-                    let what =
-                        "Requested resource not found: the table does not have this partition";
-                    Error::new(ErrorKind::ResourceNotFound, what)
-                })?;
-                Ok((index, versions))
+    pub fn merge_items<'a>(
+        &'a self,
+        request: &'a MergeItems,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<MergeItemsAnswer>> {
+        Box::pin(async move {
+            let locate = || async move {
+                let prepare = |table: &Table| {
+                    let versions = request.prepare(table.schema())?;
+                    let mut partitions = table.partitions().iter();
+                    let index = partitions.position(|it| it.group.0 == request.partition);
+                    let index = index.ok_or_else(|| {
+                        let what =
+                            "Requested resource not found: the table does not have this partition";
+                        Error::new(ErrorKind::ResourceNotFound, what)
+                    })?;
+                    Ok((index, versions))
+                };
+                let name = &request.table_name;
+                let (table, (index, prepared)) =
+                    self.prepare_for_any_table(name, cx, prepare).await?;
+                Ok(Located::at(table, index, prepared))
             };
-            let name = &request.table_name;
-            let (table, (index, prepared)) = self.prepare_for_any_table(name, cx, prepare).await?;
-            Ok(Located::at(table, index, prepared))
-        };
-        let serve = |replica: Arc<Replica>, versions| async move {
-            let merge = match merge(request, versions) {
-                Ok(merge) => PartitionRequest::Merge(merge),
-                Err(error) => return Attempt::Done(Err(error)),
-            };
-            self.write_here(&replica, merge, cx).await.then(|outcome| match outcome {
-                PartitionOutcome::Merged(merged) => {
-                    // Count conflicts and check the sender's clock only if the sender is a region
-                    // that still shares the table.
-                    if merged.source.is_some() && !replica.spec.is_index() {
-                        let (table, region) = (&request.table_name, &request.region_name);
-                        self.metrics.conflicts(table, region, merged.conflicts);
-                        if merged.conflicts > 0 {
-                            let now_ns = self.clock.monotonic_ns();
-                            self.events.regions.conflicts.set(table, Some(region.clone()), now_ns);
+            let serve = |replica: Arc<Replica>, versions| async move {
+                let merge = match merge(request, versions) {
+                    Ok(merge) => PartitionRequest::Merge(merge),
+                    Err(error) => return Attempt::Done(Err(error)),
+                };
+                self.write_here(&replica, merge, cx).await.then(|outcome| match outcome {
+                    PartitionOutcome::Merged(merged) => {
+                        // Count conflicts and check the sender's clock only if the sender is a region
+                        // that still shares the table.
+                        if merged.source.is_some() && !replica.spec.is_index() {
+                            let (table, region) = (&request.table_name, &request.region_name);
+                            self.metrics.conflicts(table, region, merged.conflicts);
+                            if merged.conflicts > 0 {
+                                let now_ns = self.clock.monotonic_ns();
+                                self.events.regions.conflicts.set(
+                                    table,
+                                    Some(region.clone()),
+                                    now_ns,
+                                );
+                            }
+                            self.remote_clocks.check(
+                                &*self.clock,
+                                &self.metrics,
+                                &self.events,
+                                request,
+                            );
                         }
-                        self.remote_clocks.check(
-                            &*self.clock,
-                            &self.metrics,
-                            &self.events,
-                            request,
-                        );
+                        // The second delivery completes the backfill from an empty partition.
+                        if replica.spec.is_index() && request.source.deliveries == 2 {
+                            self.catalog.changed.notify_waiters();
+                        }
+                        Ok(answer(merged))
                     }
-                    // The second delivery completes the backfill from an empty partition.
-                    if replica.spec.is_index() && request.source.deliveries == 2 {
-                        self.catalog.changed.notify_waiters();
-                    }
-                    Ok(answer(merged))
-                }
-                _ => Err(other_answer()),
-            })
-        };
-        let call = PartitionCall::of(request, Freshness::Strong, serve);
-        self.router.route(cx, locate, call).await
+                    _ => Err(other_answer()),
+                })
+            };
+            let call = PartitionCall::of(request, Freshness::Strong, serve);
+            self.router.route(cx, locate, call).await
+        })
     }
 }
 

@@ -7,6 +7,7 @@ mod batch;
 mod closing;
 mod coordination;
 mod disk_reads;
+pub mod dispatch;
 mod format_waits;
 mod index_confirmation;
 mod index_reads;

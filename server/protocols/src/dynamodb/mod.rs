@@ -63,6 +63,7 @@ mod typed;
 mod value;
 mod vector_indexes;
 
+use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use stator_model::api::{Access, Answer, OperationKind, Request, ReturnConsumedCapacity};
 use stator_model::legacy::LegacyParameters;
@@ -242,6 +243,17 @@ impl Call {
     ) -> impl Future<Output = Result<Vec<u8>, Refusal>> {
         let action = Action { detail: &self.detail, ..self.action(body_bytes) };
         entry.enter(action, cx, move |node| self.run(node, client, cx))
+    }
+
+    /// Like [`Call::answer`], for other crates.
+    pub fn answer_boxed<'a>(
+        &'a self,
+        entry: &'a Entry,
+        client: ClientInfo<'a>,
+        body_bytes: usize,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<Vec<u8>, Refusal>> {
+        Box::pin(self.answer(entry, client, body_bytes, cx))
     }
 
     async fn run(

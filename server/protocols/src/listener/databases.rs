@@ -54,14 +54,16 @@ pub struct DatabaseServices {
 
 impl DatabaseServices {
     /// Creates the handlers, and a task that the node must run for its metrics.
-    pub async fn new(
+    pub fn new(
         node: Arc<NodeParts>,
         entry: Arc<Entry>,
         options: HttpOptions,
-    ) -> Result<(Self, BoxFuture<'static, ()>), String> {
-        let grpc = super::routes(&node, &entry, options.clone()).await?.0.into_axum_router();
-        let (admin, task) = super::admin::routes(node, entry.clone());
-        Ok((Self { entry, options, grpc, admin }, task))
+    ) -> BoxFuture<'static, Result<(Self, BoxFuture<'static, ()>), String>> {
+        Box::pin(async move {
+            let grpc = super::routes(&node, &entry, options.clone()).await?.0.into_axum_router();
+            let (admin, task) = super::admin::routes(node, entry.clone());
+            Ok((Self { entry, options, grpc, admin }, task))
+        })
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::{Configuration, GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
@@ -57,34 +57,36 @@ pub(crate) async fn ask_all(node: &Membership, peers: &Peers) -> Result<ClusterL
 ///
 /// # Errors
 /// This node may still be refused as an old copy, or its engine failed.
-pub async fn describe(
+pub fn describe(
     node: &Membership,
     caller: NodeId,
-) -> Result<wire::DescribeLogsResponse, String> {
-    let runs = &node.peers.as_ref().ok_or("this node has no peers")?.runs;
-    let is_recovering = match runs.phase() {
-        Phase::Asking(_) | Phase::Refused(_) => {
-            return Err(format!("node {} is starting", node.record.id));
+) -> BoxFuture<'_, Result<wire::DescribeLogsResponse, String>> {
+    Box::pin(async move {
+        let runs = &node.peers.as_ref().ok_or("this node has no peers")?.runs;
+        let is_recovering = match runs.phase() {
+            Phase::Asking(_) | Phase::Refused(_) => {
+                return Err(format!("node {} is starting", node.record.id));
+            }
+            phase => phase == Phase::Recovering,
+        };
+        let statuses = node.status.statuses_here(&[]).await;
+        let mut groups: BTreeMap<_, _> =
+            node.status.stored_logs.0.keys().map(|group| (*group, None)).collect();
+        groups.extend(statuses.iter().map(|status| (GroupId(status.group), Some(status))));
+        let wanted = groups.keys().copied().collect();
+        let records = on_storage(node, move |resources| read_records(resources, wanted)).await?;
+        for group in records.keys() {
+            groups.entry(*group).or_insert(None);
         }
-        phase => phase == Phase::Recovering,
-    };
-    let statuses = node.status.statuses_here(&[]).await;
-    let mut groups: BTreeMap<_, _> =
-        node.status.stored_logs.0.keys().map(|group| (*group, None)).collect();
-    groups.extend(statuses.iter().map(|status| (GroupId(status.group), Some(status))));
-    let wanted = groups.keys().copied().collect();
-    let records = on_storage(node, move |resources| read_records(resources, wanted)).await?;
-    for group in records.keys() {
-        groups.entry(*group).or_insert(None);
-    }
-    let logs = groups.into_iter().filter_map(|(group, status)| {
-        describe_group(node, caller, group, status, records.get(&group))
-    });
-    Ok(wire::DescribeLogsResponse {
-        groups: logs.collect(),
-        caller_run_number: runs.of(caller).map_or(0, |known| known.run.number),
-        newest_format: node.config.newest_format,
-        is_recovering,
+        let logs = groups.into_iter().filter_map(|(group, status)| {
+            describe_group(node, caller, group, status, records.get(&group))
+        });
+        Ok(wire::DescribeLogsResponse {
+            groups: logs.collect(),
+            caller_run_number: runs.of(caller).map_or(0, |known| known.run.number),
+            newest_format: node.config.newest_format,
+            is_recovering,
+        })
     })
 }
 

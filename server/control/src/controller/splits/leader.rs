@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_catalog::records::CATALOG_GROUP;
 use stator_catalog::splits::HotPartition;
 use stator_consensus::GroupId;
@@ -61,50 +62,54 @@ impl SplitLeader {
     }
 
     /// Carries out an order, or cancels it.
-    pub async fn split(
+    pub fn split(
         &self,
         request: wire::SplitPartitionRequest,
-    ) -> wire::SplitPartitionResponse {
-        let order = from_split_order(&request);
-        to_split_answer(&if self.catalog.written_format() < WITH_SPLITS {
-            SplitAnswer::Refused(SplitRefusal::Interrupted)
-        } else if request.cancels {
-            self.splitter.cancel(order).await
-        } else {
-            self.splitter.split(order).await
+    ) -> BoxFuture<'_, wire::SplitPartitionResponse> {
+        Box::pin(async move {
+            let order = from_split_order(&request);
+            to_split_answer(&if self.catalog.written_format() < WITH_SPLITS {
+                SplitAnswer::Refused(SplitRefusal::Interrupted)
+            } else if request.cancels {
+                self.splitter.cancel(order).await
+            } else {
+                self.splitter.split(order).await
+            })
         })
     }
 
     /// Reports the partitions that are too large, and the load since the last survey.
-    pub async fn survey(&self, split_bytes: u64) -> wire::SurveySplitsResponse {
-        let load = self.take_load();
-        let others = self.peers.as_ref().map_or(0, |peers| {
-            peers.nodes().into_iter().filter(|node| !peers.is_removed(*node)).count()
-        });
-        let (medians, has_format) =
-            (self.medians.clone(), self.catalog.written_format() >= WITH_MEDIAN_SPLITS);
-        let sizes = run_on_storage(&self.resources, move |node| {
-            let (large, split_groups) = led_groups(node, split_bytes, others + 1);
-            let clock = &node.runtime.clock;
-            let end_ns = clock.monotonic_ns() + SEARCH_NS;
-            let mut medians = medians.lock();
-            medians.update(node.engine.as_ref(), &large, || clock.monotonic_ns() < end_ns);
-            wire::SurveySplitsResponse { split_groups, ..medians.report(&large, has_format) }
-        });
-        let wire::SurveySplitsResponse {
-            large_groups,
-            split_groups,
-            dividing_hashes,
-            large_keys,
-            ..
-        } = sizes.await.unwrap_or_default();
-        wire::SurveySplitsResponse {
-            large_groups,
-            split_groups,
-            dividing_hashes,
-            large_keys,
-            ..load
-        }
+    pub fn survey(&self, split_bytes: u64) -> BoxFuture<'_, wire::SurveySplitsResponse> {
+        Box::pin(async move {
+            let load = self.take_load();
+            let others = self.peers.as_ref().map_or(0, |peers| {
+                peers.nodes().into_iter().filter(|node| !peers.is_removed(*node)).count()
+            });
+            let (medians, has_format) =
+                (self.medians.clone(), self.catalog.written_format() >= WITH_MEDIAN_SPLITS);
+            let sizes = run_on_storage(&self.resources, move |node| {
+                let (large, split_groups) = led_groups(node, split_bytes, others + 1);
+                let clock = &node.runtime.clock;
+                let end_ns = clock.monotonic_ns() + SEARCH_NS;
+                let mut medians = medians.lock();
+                medians.update(node.engine.as_ref(), &large, || clock.monotonic_ns() < end_ns);
+                wire::SurveySplitsResponse { split_groups, ..medians.report(&large, has_format) }
+            });
+            let wire::SurveySplitsResponse {
+                large_groups,
+                split_groups,
+                dividing_hashes,
+                large_keys,
+                ..
+            } = sizes.await.unwrap_or_default();
+            wire::SurveySplitsResponse {
+                large_groups,
+                split_groups,
+                dividing_hashes,
+                large_keys,
+                ..load
+            }
+        })
     }
 
     fn take_load(&self) -> wire::SurveySplitsResponse {

@@ -85,17 +85,19 @@ impl Service {
 
     /// Closes the partition at `index` of a table that is being deleted. Returns whether its
     /// replicas may be removed, or `None` if it does not answer (R54).
-    pub async fn close_partition(
-        &self,
-        table: &Arc<Table>,
+    pub fn close_partition<'a>(
+        &'a self,
+        table: &'a Arc<Table>,
         index: usize,
-        cx: &CallContext,
-    ) -> Option<bool> {
-        let locate = || std::future::ready(Ok(Located::at(table.clone(), index, ())));
-        match self.route_call(locate, &Call::Close, cx).await {
-            Ok((Some(Reply::Closed(is_closed)), _)) => Some(is_closed),
-            _ => None,
-        }
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Option<bool>> {
+        Box::pin(async move {
+            let locate = || std::future::ready(Ok(Located::at(table.clone(), index, ())));
+            match self.route_call(locate, &Call::Close, cx).await {
+                Ok((Some(Reply::Closed(is_closed)), _)) => Some(is_closed),
+                _ => None,
+            }
+        })
     }
 
     async fn route_call<L: Future<Output = Result<Located<()>>>>(

@@ -86,14 +86,17 @@ impl Service {
     }
 
     /// Answers another node's call for the changed records. `None` if no leader has answered.
-    pub async fn follow_catalog(
-        &self,
+    pub fn follow_catalog<'a>(
+        &'a self,
         request: wire::FollowCatalogRequest,
-        cx: &CallContext,
-    ) -> Option<wire::FollowCatalogResponse> {
-        let node = if request.may_relay { self.router.leader_of(CATALOG_GROUP)? } else { self.own };
-        let request = wire::FollowCatalogRequest { may_relay: false, ..request };
-        self.ask_for_records(node, request, cx).await
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Option<wire::FollowCatalogResponse>> {
+        Box::pin(async move {
+            let node =
+                if request.may_relay { self.router.leader_of(CATALOG_GROUP)? } else { self.own };
+            let request = wire::FollowCatalogRequest { may_relay: false, ..request };
+            self.ask_for_records(node, request, cx).await
+        })
     }
 
     async fn ask_for_records(
@@ -134,23 +137,31 @@ impl Service {
     }
 
     /// Names the tables whose records have changed. `None` unless this node leads the catalog.
-    pub async fn changed_tables_here(
-        &self,
+    pub fn changed_tables_here<'a>(
+        &'a self,
         since_index: u64,
-        cx: &CallContext,
-    ) -> Option<wire::ChangedTablesResponse> {
-        let replica = self.replicas.get(CATALOG_GROUP)?;
-        let journal = &self.replicas.catalog_changes;
-        let read = || std::future::ready(Ok(journal.since(since_index, replica.view.applied())));
-        let Attempt::Done(Ok(changed)) =
-            self.read_here(&replica, Freshness::Strong, cx, read).await
-        else {
-            return None;
-        };
-        let names = changed.keys.filter(|_| since_index > 0).and_then(|keys| table_names(&keys));
-        let names = names.filter(|names| names.len() <= NAMES_MAX);
-        let (index, is_complete) = (changed.last, names.is_some());
-        Some(wire::ChangedTablesResponse { index, is_complete, names: names.unwrap_or_default() })
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Option<wire::ChangedTablesResponse>> {
+        Box::pin(async move {
+            let replica = self.replicas.get(CATALOG_GROUP)?;
+            let journal = &self.replicas.catalog_changes;
+            let read =
+                || std::future::ready(Ok(journal.since(since_index, replica.view.applied())));
+            let Attempt::Done(Ok(changed)) =
+                self.read_here(&replica, Freshness::Strong, cx, read).await
+            else {
+                return None;
+            };
+            let names =
+                changed.keys.filter(|_| since_index > 0).and_then(|keys| table_names(&keys));
+            let names = names.filter(|names| names.len() <= NAMES_MAX);
+            let (index, is_complete) = (changed.last, names.is_some());
+            Some(wire::ChangedTablesResponse {
+                index,
+                is_complete,
+                names: names.unwrap_or_default(),
+            })
+        })
     }
 }
 

@@ -54,13 +54,18 @@ impl Service {
     ///
     /// # Errors
     /// The catalog cannot be read in time.
-    pub async fn read_nodes(&self, cx: &CallContext) -> Result<Arc<Vec<NodeRecord>>> {
-        if self.catalog.written_format() < WITH_SPLITS {
-            return self.records(cx).all_nodes().await.map(Arc::new);
-        }
-        let mut state = self.current_mirror(cx).await?;
-        let records = self.records(&self.starting_now(cx));
-        state.follower.nodes(&records).await
+    pub fn read_nodes<'a>(
+        &'a self,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<Arc<Vec<NodeRecord>>>> {
+        Box::pin(async move {
+            if self.catalog.written_format() < WITH_SPLITS {
+                return self.records(cx).all_nodes().await.map(Arc::new);
+            }
+            let mut state = self.current_mirror(cx).await?;
+            let records = self.records(&self.starting_now(cx));
+            state.follower.nodes(&records).await
+        })
     }
 
     /// Reads a table's current record. If `cached` is large, only the changes cross the network.

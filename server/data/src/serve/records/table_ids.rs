@@ -4,6 +4,7 @@
 //! still know (R33, R35). Its group has skipped indexes then, so the index of its configuration
 //! shows the loss. The first new table after each loss leaves a gap in the ids.
 
+use futures::future::BoxFuture;
 use stator_catalog::client::CatalogTransport as _;
 use stator_catalog::records::record_key;
 use stator_catalog::requests::{self, held};
@@ -19,12 +20,14 @@ const GAP: u64 = 100_000;
 
 impl Service {
     /// Returns the id for a new table.
-    pub async fn new_table_id(&self, cx: &CallContext) -> Result<u32> {
-        let era = self.catalog_configuration().index / INDEX_STEP;
-        if era > 0 {
-            self.skip_forgotten_ids(era, cx).await?;
-        }
-        self.records(cx).next_table_id().await
+    pub fn new_table_id<'a>(&'a self, cx: &'a CallContext) -> BoxFuture<'a, Result<u32>> {
+        Box::pin(async move {
+            let era = self.catalog_configuration().index / INDEX_STEP;
+            if era > 0 {
+                self.skip_forgotten_ids(era, cx).await?;
+            }
+            self.records(cx).next_table_id().await
+        })
     }
 
     /// Leaves the gap, unless the counter has one for this `era`.

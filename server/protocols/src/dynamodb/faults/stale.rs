@@ -125,7 +125,7 @@ impl OldTable<'_> {
         whole.expression_attribute_values.retain(|name, _| has_placeholder(condition, name));
         let mut unchanged = Unchanged::default();
         loop {
-            let page = self.service.query(&whole, self.cx).await?;
+            let page = self.service.perform(&whole, self.cx).await?;
             self.keep_unchanged(page.items, &mut unchanged)?;
             whole.exclusive_start_key = page.last_evaluated_key;
             if whole.exclusive_start_key.is_none() || unchanged.fills_page(query.limit) {
@@ -152,7 +152,7 @@ impl OldTable<'_> {
         };
         let mut unchanged = Unchanged::default();
         loop {
-            let page = self.service.scan(&whole, self.cx).await?;
+            let page = self.service.perform(&whole, self.cx).await?;
             self.keep_unchanged(page.items, &mut unchanged)?;
             whole.exclusive_start_key = page.last_evaluated_key;
             if whole.exclusive_start_key.is_none() || unchanged.fills_page(scan.limit) {

@@ -3,19 +3,20 @@
 use std::sync::Arc;
 
 #[cfg(feature = "server")]
-use stator_server_control::bulk::{Attempt, BulkJob, Stop, Work};
-use stator_server_control::cleanup::CleanupJob;
-use stator_server_control::controller::moves::MoveJob;
-use stator_server_control::controller::records::RecordJob;
-use stator_server_control::controller::replicas::ReplicaJob;
-use stator_server_control::controller::splits::SplitJob;
-use stator_server_control::indexes::{IndexJob, IndexSplitJob, SkippedItemsJob};
-use stator_server_control::jobs::{Runner, Task};
-use stator_server_control::parts::NodeParts;
-use stator_server_control::restores::RestoreJob;
-use stator_server_control::work::JobObserver;
+use crate::bulk::{Attempt, BulkJob, Stop, Work};
+use crate::cleanup::CleanupJob;
+use crate::controller::moves::MoveJob;
+use crate::controller::records::RecordJob;
+use crate::controller::replicas::ReplicaJob;
+use crate::controller::splits::SplitJob;
+use crate::indexes::{IndexJob, IndexSplitJob, SkippedItemsJob};
+use crate::jobs::{Runner, Task};
+use crate::parts::NodeParts;
+use crate::restores::RestoreJob;
+use crate::work::JobObserver;
 
-pub(super) fn tasks(node: &NodeParts) -> (Vec<Task>, Vec<Arc<dyn JobObserver>>) {
+/// The tasks of the jobs, and their observers for the account of work.
+pub fn tasks(node: &NodeParts) -> (Vec<Task>, Vec<Arc<dyn JobObserver>>) {
     let NodeParts { config, peers, service, status, resources, backups, .. } = node;
     let jobs = Runner {
         catalog: node.catalog.clone(),
@@ -47,12 +48,10 @@ pub(super) fn tasks(node: &NodeParts) -> (Vec<Task>, Vec<Arc<dyn JobObserver>>) 
     {
         let bulk = BulkJob::new(backups.clone(), |attempt| Box::pin(move_items(attempt)));
         tasks.push(jobs.task("the control of exports and imports", bulk));
-        let failures =
-            stator_server_control::triggers::cleanup::FailureCleanupJob(node.triggers.clone());
+        let failures = crate::triggers::cleanup::FailureCleanupJob(node.triggers.clone());
         tasks.push(jobs.task("the cleanup of abandoned batches", failures));
         if peers.is_some() && node.dir.is_some() {
-            let settings =
-                stator_server_control::backups::settings::run::SettingsJob(backups.clone());
+            let settings = crate::backups::settings::run::SettingsJob(backups.clone());
             tasks.push(jobs.task("the backup of settings", settings));
         }
     }
