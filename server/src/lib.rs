@@ -2,9 +2,9 @@
 //! requests, its own or those that arrive at its listeners.
 //!
 //! # Layers
-//! This crate starts and stops a node. The rest is in five internal crates, and each uses only
-//! those after it: `stator-server-protocols`, `stator-server-recovery`, `stator-server-control`,
-//! `stator-server-data` and `stator-server-base`. `tests/layers.rs` checks their tables of layers.
+//! This crate starts and stops a node. The rest is in seven internal crates `stator-server-*`, and
+//! each uses only those after it: `console`, `protocols`, `recovery`, `entry`, `control`, `data` and
+//! `base`. `tests/layers.rs` checks their tables of layers.
 //!
 //! | layer | modules |
 //! |---|---|
@@ -13,14 +13,16 @@
 //! # Invariants
 //! - Several nodes can run in one process: there is no global state.
 //! - A simulation can run them in virtual time. So the time, random numbers, sockets and threads
-//!   come from [`stator_machine`], [`clock`], `runtime` and `node::loops`, and each `select!` polls
+//!   come from [`stator_machine`], [`clock`], `runtime` and `loops`, and each `select!` polls
 //!   its branches in order.
 //! - Only `listener`, `peers::{grpc, methods}`, `regions::links` and `snapshots::receive` use gRPC, and
 //!   `node::fuzz` its types. Without the feature `server`, a node is a cluster of its own.
-//! - Only this crate, the protocols and the entry know the whole node (`parts`). Other modules get
-//!   the parts that they need.
-//! - Large functions on cold paths between crates return a `BoxFuture`, because each crate that
-//!   awaits an `async fn` compiles it again.
+//! - Only this crate, the console, the protocols, the entry and the top layer of `control` know the
+//!   whole node (`parts`). Other modules get the parts that they need.
+//! - The steps of each request for items are in `protocols`, `entry`, `data` and `base`. The other
+//!   crates are optimized for size.
+//! - A function that another crate calls off that path is neither `async` nor generic, but returns
+//!   a `BoxFuture`. Each crate that awaits an `async fn` compiles it again.
 #![cfg_attr(
     not(feature = "server"),
     allow(dead_code, reason = "only listeners and other nodes use it")

@@ -19,18 +19,19 @@ fn files(path: &Path) -> Vec<PathBuf> {
     entries.flat_map(|entry| files(&entry.expect("an entry").path())).collect()
 }
 
-/// The names that follow `crate::` in the code, without its comments and tests.
+/// The modules that follow `crate::` in the code, without its comments and tests.
 fn imports(text: &str) -> BTreeSet<&str> {
     let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
     let lines = code.lines().filter(|line| !line.trim_start().starts_with("//"));
     let paths = lines.flat_map(|line| line.split("crate::").skip(1));
-    paths.filter_map(|path| path.split(|c: char| !c.is_alphanumeric() && c != '_').next()).collect()
+    let names = paths.filter_map(|it| it.split(|c: char| !c.is_alphanumeric() && c != '_').next());
+    names.filter(|name| !name.starts_with(char::is_uppercase)).collect()
 }
 
 #[test]
 fn modules_use_only_lower_ones() {
-    for folder in ["src", "protocols/src", "control/src", "data/src", "base/src"] {
-        check_layers(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder));
+    for folder in [".", "console", "protocols", "entry", "control", "data", "base"] {
+        check_layers(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).join("src"));
     }
 }
 
@@ -39,7 +40,7 @@ fn check_layers(source: &Path) {
     for file in files(source) {
         let path = file.strip_prefix(source).expect("a source file").with_extension("");
         let module = path.iter().next().and_then(|name| name.to_str()).expect("a name");
-        if module == "lib" {
+        if module == "lib" || file.extension().is_none_or(|it| it != "rs") {
             continue;
         }
         let place = modules.iter().position(|it| it == module);

@@ -1,4 +1,4 @@
-//! A part of a Stator node: the entry of requests, the features and their jobs.
+//! A part of a Stator node: the features and their jobs.
 //!
 //! This crate is internal to `stator-server`, whose invariants it follows. Its API can change in
 //! any release.
@@ -9,10 +9,10 @@
 //!
 //! | layer | modules |
 //! |---|---|
-//! | the entry of requests | `entry`, `all_jobs`, `dispatch`, `health`, `parts` |
+//! | the whole node | `all_jobs`, `dispatch`, `health`, `parts` |
 //! | background tasks | `controller`, `upkeep`, `feeds` |
 //! | triggers | `triggers` |
-//! | who may call | `identity` |
+//! | keys and certificates | `identity` |
 //! | tables and the cluster | `activity`, `cleanup`, `imports`, `exports`, `bulk`, `restores`, `backups`, `indexes`, `insights`, `tags`, `outbound`, `tables`, `regions`, `membership`, `verify`, `jobs`, `status`, `work` |
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 #![cfg_attr(
@@ -32,7 +32,6 @@ pub mod bulk;
 pub mod cleanup;
 pub mod controller;
 mod dispatch;
-pub mod entry;
 #[cfg(feature = "server")]
 mod exports;
 pub mod feeds;

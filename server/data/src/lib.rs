@@ -9,6 +9,8 @@
 //!
 //! | layer | modules |
 //! |---|---|
+//! | threads | `loops` |
+//! | callers | `access`, `activity` |
 //! | PartiQL | `statements` |
 //! | items | `rate_limits`, `permissions`, `serve`, `routing`, `throttling`, `local_faults` |
 //! | knowledge of the cluster | `snapshots`, `peers`, `catalog`, `liveness`, `events`, `disk_pace`, `identity`, `audit`, `context`, `wire` |
@@ -19,6 +21,10 @@
     allow(dead_code, unreachable_pub, reason = "only listeners and other nodes use it")
 )]
 
+#[cfg(feature = "server")]
+pub mod access;
+#[cfg(feature = "server")]
+pub mod activity;
 #[cfg(feature = "server")]
 pub mod audit;
 pub mod catalog;
@@ -33,6 +39,7 @@ pub mod identity;
 pub mod liveness;
 #[cfg(feature = "server")]
 pub mod local_faults;
+pub mod loops;
 pub mod peers;
 #[cfg(feature = "server")]
 pub mod permissions;

@@ -1,4 +1,4 @@
-//! A part of a Stator node: listeners, DynamoDB's JSON, the console and the admin port.
+//! A part of a Stator node: listeners, DynamoDB's JSON and the admin port.
 //!
 //! This crate is internal to `stator-server`, whose invariants it follows. Its API can change in
 //! any release.
@@ -9,12 +9,12 @@
 //!
 //! | layer | modules |
 //! |---|---|
-//! | protocols | `listener`, `console`, `dynamodb`, `admin` |
+//! | protocols | `listener`, `browsers`, `dynamodb`, `admin` |
 //! | HTTP requests | `signature`, `request_head`, `databases` |
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 
 pub mod admin;
-pub mod console;
+pub mod browsers;
 pub mod databases;
 pub mod dynamodb;
 pub mod listener;

@@ -20,7 +20,6 @@ use stator_replicas::wiring::{BatchSizes, LoopHandles, LoopOptions, connect};
 use stator_replicas::{Replicas, Resources};
 use stator_server_control::backups::{Backups, archives};
 use stator_server_control::controller::splits::SplitLeader;
-use stator_server_control::entry::Entry;
 use stator_server_control::membership::Membership;
 use stator_server_control::membership::own_id::NodeIdentity;
 use stator_server_control::parts::NodeParts;
@@ -30,9 +29,9 @@ use stator_server_control::tables::TableOperations;
 use stator_server_control::triggers::TriggerOperations;
 use stator_server_control::verify::Verify;
 #[cfg(feature = "server")]
-use stator_server_control::{
-    activity, identity::AccessControl, identity::FileKeys, regions::links::Links,
-};
+use stator_server_control::{activity, identity::AccessControl, regions::links::Links};
+#[cfg(feature = "server")]
+use stator_server_data::access::FileKeys;
 use stator_server_data::catalog::state::Catalog;
 use stator_server_data::clock::Clock;
 use stator_server_data::disk_pace::DiskPace;
@@ -40,6 +39,7 @@ use stator_server_data::errors::{StartError, refused};
 use stator_server_data::events::Events;
 use stator_server_data::identity::Security;
 use stator_server_data::liveness::NodeLiveness;
+use stator_server_data::loops::{self, RunningLoop};
 use stator_server_data::peers::introduction::OwnIdentity;
 use stator_server_data::peers::{PeerContext, Peers};
 #[cfg(feature = "server")]
@@ -51,12 +51,12 @@ use stator_server_data::snapshots::ReceivedSnapshots;
 use stator_server_data::state::NodeState;
 use stator_server_data::telemetry::{RequestIds, SlowLog};
 use stator_server_data::throttling::{Admission, AdmissionContext};
+use stator_server_entry::Entry;
 use stator_storage::engine::noted_damage;
 use stator_storage::partition::{KnownItems, PartitionSpec};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::Node;
-use super::loops::{self, RunningLoop};
 use super::open_storage::OpenStorage;
 
 /// How often the engine is flushed.

@@ -64,7 +64,9 @@ impl Node {
         Box::pin(async move {
             let mut node = Self::standalone(config, in_memory, Purpose::Tests(None)).await?;
             let options = node.http_options();
-            let services = DatabaseServices::new(node.inner.clone(), node.entry.clone(), options);
+            let console = stator_server_console::router(node.entry.clone());
+            let services =
+                DatabaseServices::new(node.inner.clone(), node.entry.clone(), console, options);
             let (services, counting) = services.await.map_err(refused)?;
             node.until_stopped("the count of copies", counting);
             node.until_stopped("the history of requests", node.inner.activity.clone().run());
@@ -96,7 +98,9 @@ impl Node {
         self.while_serving("the server for clients and nodes", started.then(|()| listener));
         if let Some(admin) = sockets.admin {
             self.admin = Some(admin.local_addr().map_err(refused)?);
-            let listener = serve_admin(self.inner.clone(), self.entry.clone(), admin, options);
+            let console = stator_server_console::router(self.entry.clone());
+            let listener =
+                serve_admin(self.inner.clone(), self.entry.clone(), console, admin, options);
             let listener = released(sockets.hold).then(|()| listener);
             self.while_serving("the server for operators", listener);
         }

@@ -19,7 +19,6 @@ mod discovery;
 pub(crate) mod fuzz;
 #[cfg(feature = "server")]
 mod listeners;
-mod loops;
 mod metered_disk;
 mod open;
 mod open_storage;
@@ -43,14 +42,14 @@ use std::time::Duration;
 use stator_model::api::{AnswerDetails, ConsumedCapacity, RequestOptions, ReturnConsumedCapacity};
 use stator_model::{Answer, Request, Result};
 use stator_replicas::mailbox::Mailbox;
-use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
 use stator_server_data::config::ByteSize;
 use stator_server_data::context::Caller;
 pub use stator_server_data::errors::StartError;
+use stator_server_data::loops::RunningLoop;
+use stator_server_entry::Entry;
 
 pub use self::checksums::ReplicaChecksum;
-use self::loops::RunningLoop;
 #[doc(hidden)]
 pub use self::open::REBUILD_ADVICE;
 pub use self::sockets::Sockets;

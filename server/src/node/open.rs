@@ -12,6 +12,7 @@ use stator_server_data::dir::DataDir;
 use stator_server_data::dir::runs::History;
 use stator_server_data::disk_pace::Syncs;
 use stator_server_data::faults::Faults;
+use stator_server_data::loops::open_log;
 use stator_server_data::metrics::Metrics;
 use stator_storage::disk::MemoryDisk;
 use stator_storage::engine::{Engine, EngineKind, Opened};
@@ -19,7 +20,6 @@ use stator_storage::log::{Log, LogOptions, Recovery};
 use stator_storage::{Error, Result};
 use tokio::time::Instant;
 
-use super::loops::open_log;
 use super::metered_disk::MeteredDisk;
 use super::storage::Storage;
 

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use stator_consensus::Event;
+use stator_server_data::loops::{self, RunningLoop};
 use stator_server_data::runtime::run_blocking;
 
 use super::Node;
-use super::loops::{self, RunningLoop};
 
 /// How long a node tries to hand over its leaderships before it stops.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,10 +1,10 @@
 //! Tests of `console` that need a whole node.
 
 use axum::extract::Request;
+use stator_server_console::Console;
 use stator_server_data::config::NodeConfig;
 use stator_server_data::identity::Transport;
 use stator_server_protocols::admin::Remote;
-use stator_server_protocols::console::Console;
 
 use crate::testing::new_table;
 

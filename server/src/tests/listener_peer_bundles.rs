@@ -11,8 +11,8 @@ use stator_proto::peer::v1::forward_response::Result as Answered;
 use stator_proto::peer::v1::{
     ForwardRequest, ForwardResponse, NotHere, Operation, PartitionTarget,
 };
-use stator_server_control::entry::Entry;
 use stator_server_data::routing::bundles::{decode_parts, encode_parts};
+use stator_server_entry::Entry;
 use stator_server_protocols::listener::peer::PeerService;
 
 use crate::node::Node;

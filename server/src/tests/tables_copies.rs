@@ -22,9 +22,11 @@ async fn an_embedded_database_ignores_a_valid_number_of_copies() {
     node.wait_ready(PATIENCE).await.expect("ready");
     let cx = node.inner.service.background_context(PATIENCE);
     let even = CreateTableWithCopies { copies: 2, ..music() };
-    let refused = node.inner.serve(&even.into(), &cx).await.expect_err("an even number");
+    let refused = stator_server_entry::serve(&node.inner, &even.into(), &cx)
+        .await
+        .expect_err("an even number");
     assert_eq!(refused.message(), "invalid number of copies 2: expected 1, 3 or 5");
-    node.inner.serve(&music().into(), &cx).await.expect("created");
+    stator_server_entry::serve(&node.inner, &music().into(), &cx).await.expect("created");
     assert_eq!(node.inner.tables.existing_table("music", &cx).await.expect("read").copies, None);
     node.shutdown().await;
 }

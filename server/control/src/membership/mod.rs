@@ -84,7 +84,7 @@ impl Membership {
     }
 
     /// The URL of a node, if it is known.
-    pub(crate) fn endpoint_of(&self, id: NodeId) -> Option<String> {
+    pub fn endpoint_of(&self, id: NodeId) -> Option<String> {
         self.address_of(id).map(|address| format!("http://{address}"))
     }
 

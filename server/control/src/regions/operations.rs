@@ -67,7 +67,7 @@ impl Regions {
     ///
     /// # Errors
     /// `ValidationException` if the region is unknown.
-    pub(crate) fn find_region<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<RegionRecord>> {
+    pub fn find_region<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<RegionRecord>> {
         Box::pin(async move {
             let found = self
                 .service

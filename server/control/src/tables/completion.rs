@@ -68,13 +68,14 @@ impl TableOperations {
     }
 
     /// Whether a request must call [`Self::await_answered_changes`] before it runs.
+    #[inline]
     pub fn has_answered_changes(&self) -> bool {
         self.answered.as_ref().is_some_and(|answered| !answered.records().is_empty())
     }
 
     /// Waits for the changes that were answered before this call: those of the tables with these
     /// `names`, or of all tables.
-    pub(crate) fn await_answered_changes<'a>(
+    pub fn await_answered_changes<'a>(
         &'a self,
         names: Option<Vec<&'a str>>,
         cx: &'a CallContext,

@@ -6,7 +6,7 @@
 //! GET /health   the same, as is /healthz
 //! GET /may-stop 200 [] if the cluster can do without this node now, else 503 and the reasons
 //! GET /metrics  all metrics, as OpenMetrics text
-//! GET /         the console, see `console`
+//! GET /         the console, see `stator-server-console`
 //! ```
 //!
 //! It is a separate port, so that it responds when the client port is saturated, and can be exposed

@@ -8,8 +8,8 @@ use stator_model::error::{Applied, CancellationReason, Cause};
 use stator_model::expr::ExpressionKind;
 use stator_model::{Error, ErrorKind};
 use stator_proto::json::Encoded;
-use stator_server_control::entry::Failure;
 use stator_server_data::metrics::Outcome;
+use stator_server_entry::Failure;
 
 use super::value::is_unreadable;
 use crate::signature::Denial;

@@ -4,10 +4,10 @@ use serde_json::{Value, json};
 use stator_model::api::OperationKind;
 use stator_model::policy::{Need, Resource};
 use stator_model::{Error, Result};
-use stator_server_control::entry::Scope;
 use stator_server_control::insights::operations::{InsightsTarget, ListInsights, UpdateInsights};
 use stator_server_control::tables::TableOperations;
 use stator_server_data::context::CallContext;
+use stator_server_entry::Scope;
 
 use super::answer::without_nulls;
 use super::capacity::seconds;

@@ -9,10 +9,10 @@ use stator_model::api::OperationKind::{
 use stator_model::api::{ListTriggers, Request};
 use stator_model::policy::{Demand, Parameters};
 use stator_model::{Error, Result};
-use stator_server_control::entry::Scope;
 use stator_server_control::triggers::TriggerOperations;
 use stator_server_control::triggers::kinesis::{KinesisDescription, KinesisDestination};
 use stator_server_data::context::CallContext;
+use stator_server_entry::Scope;
 
 use super::answer::without_nulls;
 use super::fields::Fields;

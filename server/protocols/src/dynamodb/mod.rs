@@ -70,7 +70,6 @@ use stator_model::legacy::LegacyParameters;
 use stator_model::shape::{Document, check};
 use stator_model::{Error, Result};
 use stator_proto::operation::Effect;
-use stator_server_control::entry::{Action, Entry, Scope};
 use stator_server_control::parts::NodeParts;
 use stator_server_control::tags::name_missing_arn;
 use stator_server_data::audit::detail;
@@ -78,6 +77,7 @@ use stator_server_data::context::CallContext;
 use stator_server_data::statements::{
     self, BatchExecuteStatement, ExecuteStatement, ExecuteTransaction, Statements,
 };
+use stator_server_entry::{Action, Entry, Scope};
 
 use self::arns::TableArns;
 use self::backups::BackupCall;
@@ -342,7 +342,7 @@ async fn serve(request: &Request, node: &NodeParts, cx: &CallContext) -> Result<
     if statements::items::filters_index(request) {
         return Box::pin(statements::items::serve(&node.service, request, cx)).await;
     }
-    node.serve(request, cx).await
+    stator_server_entry::serve(node, request, cx).await
 }
 
 /// Runs statements, and writes their answer.

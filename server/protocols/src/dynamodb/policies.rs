@@ -10,10 +10,10 @@ use stator_model::api::OperationKind::{
     self, DeleteResourcePolicy, GetResourcePolicy, PutResourcePolicy,
 };
 use stator_model::policy::{Need, Parameters, Resource};
-use stator_server_control::entry::Scope;
 use stator_server_control::tables::TableOperations;
 use stator_server_control::tags::not_found;
 use stator_server_data::context::CallContext;
+use stator_server_entry::Scope;
 
 use super::error::Refusal;
 use super::fields::Fields;

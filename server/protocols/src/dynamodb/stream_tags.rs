@@ -6,10 +6,10 @@ use stator_model::api::{OperationKind, Request};
 use stator_model::policy::{Need, Parameters, Resource};
 use stator_model::shape::Document;
 use stator_model::stream::StreamArn;
-use stator_server_control::entry::Scope;
 use stator_server_control::tables::TableOperations;
 use stator_server_control::tags::name_missing_arn;
 use stator_server_data::context::CallContext;
+use stator_server_entry::Scope;
 
 use super::fields::Fields;
 use super::tags;

@@ -6,10 +6,10 @@ use stator_model::Result;
 use stator_model::api::{DeleteTable, DescribeTable, OperationKind, Request, UpdatePlacement};
 use stator_model::policy::{Need, Parameters};
 use stator_model::schema::{TableDescription, TableStatus};
-use stator_server_control::entry::Scope;
 use stator_server_control::tables::TableOperations;
 use stator_server_control::tables::operations::{TableAnswer, TableCreation};
 use stator_server_data::context::CallContext;
+use stator_server_entry::Scope;
 
 use super::fields::Fields;
 use super::{Region, changing, description, operations, options, restores, tables, vector_indexes};

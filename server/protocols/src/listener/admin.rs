@@ -6,12 +6,12 @@ use std::time::Duration;
 use axum::Router;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
 use stator_server_control::status::copies::count_copies;
 use stator_server_control::status::placement::count_problems;
 use stator_server_control::status::triggers::describe_triggers;
 use stator_server_control::status::work::describe_work;
+use stator_server_entry::Entry;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 
@@ -72,10 +72,14 @@ impl AdminSource for Source {
 }
 
 /// Creates the admin routes of one database, and an endless task for its metrics.
-pub(super) fn routes(node: Arc<NodeParts>, entry: Arc<Entry>) -> (Router, BoxFuture<'static, ()>) {
+pub(super) fn routes(
+    node: Arc<NodeParts>,
+    entry: Arc<Entry>,
+    console: Router,
+) -> (Router, BoxFuture<'static, ()>) {
     let routes = super::faults::router(entry.clone())
-        .merge(super::reset::router(&node, entry.clone()))
-        .merge(crate::console::router(entry))
+        .merge(super::reset::router(&node, entry))
+        .merge(console)
         .merge(super::may_stop::router(node.clone()));
     let is_loopback = node.config.admin_listen.is_none_or(|it| it.ip().is_loopback());
     let hosts = is_loopback.then(|| KnownHosts::of(&node.config));
@@ -85,15 +89,16 @@ pub(super) fn routes(node: Arc<NodeParts>, entry: Arc<Entry>) -> (Router, BoxFut
     (routes, async move { source.count_copies_after_scrapes().await }.boxed())
 }
 
-/// Serves the admin port until the node stops.
+/// Serves the admin port until the node stops. `console` gets the paths that the port does not have.
 pub fn serve_admin(
     node: Arc<NodeParts>,
     entry: Arc<Entry>,
+    console: Router,
     listener: TcpListener,
     options: HttpOptions,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let (routes, counting) = routes(node.clone(), entry.clone());
+        let (routes, counting) = routes(node.clone(), entry.clone(), console);
         let routes = dispatch_admin(routes, entry, &options);
         let security = node.access.security.clone();
         tokio::select! {

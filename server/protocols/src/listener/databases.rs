@@ -6,7 +6,7 @@
 //! |---|---|
 //! | DynamoDB's API | the access key and the region of its signature |
 //! | gRPC | the header `authorization: Database NAME`. Such a client uses no lanes |
-//! | the admin port | a parameter or a cookie: see `console::databases` |
+//! | the admin port | a parameter or a cookie: see `browsers::choice` |
 
 use std::sync::Arc;
 
@@ -18,14 +18,14 @@ use futures::future::BoxFuture;
 use stator_model::api::{Access, OperationKind};
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::access::DATABASE_SCHEME;
-use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
+use stator_server_entry::Entry;
 use tonic::codegen::Service as _;
 use tonic::service::Routes;
 
 use super::HttpOptions;
 use super::budget::refusal;
-use crate::console::databases::{DatabaseChoice, PATH};
+use crate::browsers::choice::{DatabaseChoice, PATH};
 use crate::databases::DatabaseName;
 use crate::request_head::RequestHead;
 use crate::signature;
@@ -57,11 +57,12 @@ impl DatabaseServices {
     pub fn new(
         node: Arc<NodeParts>,
         entry: Arc<Entry>,
+        console: Router,
         options: HttpOptions,
     ) -> BoxFuture<'static, Result<(Self, BoxFuture<'static, ()>), String>> {
         Box::pin(async move {
             let grpc = super::routes(&node, &entry, options.clone()).await?.0.into_axum_router();
-            let (admin, task) = super::admin::routes(node, entry.clone());
+            let (admin, task) = super::admin::routes(node, entry.clone(), console);
             Ok((Self { entry, options, grpc, admin }, task))
         })
     }

@@ -5,8 +5,8 @@ use serde::Deserialize;
 use serde_json::json;
 use stator_model::api::{DescribeTable, DescribeVectorIndexes};
 use stator_model::{ErrorKind, Result};
-use stator_server_control::entry::Entry;
 use stator_server_data::local_faults::{Fault, FaultKind};
+use stator_server_entry::Entry;
 
 use super::reset::{call, list};
 

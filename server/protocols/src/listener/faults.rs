@@ -21,8 +21,8 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use stator_files::user_json;
 use stator_model::{Error, Result};
-use stator_server_control::entry::Entry;
 use stator_server_data::local_faults::{Fault, Faults};
+use stator_server_entry::Entry;
 
 use super::fault_targets::missing_target;
 use super::reset::unknown_parameter;

@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use stator_machine::net::TcpListener;
-use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
+use stator_server_entry::Entry;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::codegen::http::Request;

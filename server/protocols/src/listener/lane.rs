@@ -25,9 +25,9 @@ use stator_proto::access::read_greeting;
 use stator_proto::lane::{self, ALIVE_EVERY, CALLS_MAX, Call, KEY_HELLO, Kind, Next};
 use stator_proto::operation::{Effect, decode_request};
 use stator_proto::peer::v1::Operation;
-use stator_server_control::entry::Entry;
 use stator_server_data::context::Caller;
 use stator_server_data::throttling::{Limit, overloaded};
+use stator_server_entry::Entry;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, interval_at, sleep};
 

@@ -17,7 +17,6 @@ use stator_proto::error::to_detail;
 use stator_proto::operation::Effect;
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::forward_response::Result as Answered;
-use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
 use stator_server_control::verify::{Comparison, VERIFY_TIME_MAX, sum_to_wire};
 use stator_server_data::audit::{Event, Line};
@@ -26,6 +25,7 @@ use stator_server_data::peers::introduction::CallerIdentity;
 use stator_server_data::wire::{
     from_member_change, from_suspects, from_table_settings, to_configurations,
 };
+use stator_server_entry::Entry;
 use stator_server_recovery::data_loss;
 use stator_server_recovery::lost_quorum::raise_format;
 use tonic::{Response, Status};

@@ -15,13 +15,13 @@ use serde_json::json;
 use stator_files::user_json;
 use stator_model::api::{DescribeTimeToLive, ListTables, Operation, TruncateTable};
 use stator_model::{Error, ErrorKind, Request, Result};
-use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
 use stator_server_data::context::{Caller, REQUEST_TIME_MAX};
 use stator_server_data::routing::answer_of;
+use stator_server_entry::Entry;
 
 use crate::admin::Remote;
-use crate::console::databases::DatabaseChoice;
+use crate::browsers::choice::DatabaseChoice;
 
 const BODY_BYTES_MAX: usize = 1 << 20;
 const TABLES_AT_ONCE: usize = 32;

@@ -1,7 +1,7 @@
 //! Chooses the keys that verify a request, and applies the node's rule for unsigned bodies.
 
-use stator_server_control::entry::Entry;
 use stator_server_data::config::AccessKeys;
+use stator_server_entry::Entry;
 
 use super::{Denial, Form, Opened, open};
 use crate::request_head::RequestHead;

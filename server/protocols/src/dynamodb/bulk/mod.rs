@@ -11,9 +11,9 @@ use stator_model::policy::{self, Need, Parameters, Resource};
 use stator_model::{Error, ErrorKind, Request, Result};
 use stator_server_control::backups::{Backups, table_not_found};
 use stator_server_control::bulk::{JobKind, JobOrigin, JobPage, JobQuery};
-use stator_server_control::entry::Scope;
 use stator_server_control::imports::StartBulkPutItems;
 use stator_server_data::context::CallContext;
+use stator_server_entry::Scope;
 
 use super::Region;
 use super::answer::without_nulls;

@@ -15,10 +15,10 @@ mod throttling;
 use futures::future::BoxFuture;
 use stator_model::policy::Resource;
 use stator_model::{Error, Result};
-use stator_server_control::entry::{Action, Entry};
 use stator_server_data::context::CallContext;
 use stator_server_data::local_faults::{FaultKind, Faults, Subject, is_for_items};
 use stator_server_data::statements::{ItemServer as _, Statements};
+use stator_server_entry::{Action, Entry};
 
 use self::items::FaultyItems;
 use super::partiql::JsonAnswer;

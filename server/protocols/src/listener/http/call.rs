@@ -6,9 +6,9 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use stator_proto::metadata::ANSWER_BYTES_DEFAULT;
 use stator_proto::operation::Effect;
-use stator_server_control::entry::{Entry, Failure as _};
 use stator_server_data::context::Caller;
 use stator_server_data::telemetry::log_invalid_request;
+use stator_server_entry::{Entry, Failure as _};
 
 use super::coding::Coding;
 use crate::dynamodb::{Call, ClientInfo, Refusal, Region};

@@ -18,7 +18,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use stator_server_control::entry::Entry;
+use stator_server_entry::Entry;
 use tokio::task::unconstrained;
 use tokio::time::sleep;
 use tonic::body::Body;

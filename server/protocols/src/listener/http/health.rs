@@ -1,6 +1,6 @@
 //! `GET /` and `HEAD /`, which load balancers and scripts poll. They need no access key.
 
-use stator_server_control::entry::Entry;
+use stator_server_entry::Entry;
 use tonic::codegen::http::StatusCode;
 
 use super::TEXT;

@@ -6,10 +6,10 @@
 
 use axum::http::StatusCode;
 use serde_json::json;
-use stator_server_control::entry::Failure as _;
 use stator_server_data::config::is_name;
 use stator_server_data::context::{Caller, Identity};
 use stator_server_data::telemetry::log_invalid_request;
+use stator_server_entry::Failure as _;
 use tonic::body::Body;
 
 use super::call::{Answer, Exchange, JSON};

@@ -16,7 +16,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use httparse::Header;
-use stator_server_control::entry::Entry;
+use stator_server_entry::Entry;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, Sleep, sleep, timeout_at};
 

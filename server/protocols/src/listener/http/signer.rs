@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use stator_server_control::entry::Entry;
-use stator_server_control::identity::Key;
+use stator_server_data::access::Key;
 use stator_server_data::context::{Caller, Identity};
 use stator_server_data::identity::{Origin, Transport};
 use stator_server_data::throttling::Limit;
+use stator_server_entry::Entry;
 
 use crate::dynamodb::Refusal;
 use crate::listener::connections::ConnectionState;

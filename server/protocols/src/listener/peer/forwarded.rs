@@ -16,11 +16,11 @@ use stator_proto::lane::{Call, FORWARD_HELLO, FORWARDS_MAX, put_forward_reply};
 use stator_proto::operation::{decode_request, encode_answer};
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::forward_response::Result as Answered;
-use stator_server_control::entry::Entry;
 use stator_server_data::context::{CallContext, Caller, Target};
 use stator_server_data::peers::Peers;
 use stator_server_data::peers::tickets::Stream;
 use stator_server_data::routing::leader_progress;
+use stator_server_entry::Entry;
 
 use super::PeerService;
 use crate::listener::connections::ConnectionState;

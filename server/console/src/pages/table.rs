@@ -1,0 +1,213 @@
+//! The overview of one table.
+
+use maud::{Markup, html};
+use stator_catalog::options::insights::switches;
+use stator_catalog::records::TableRecord;
+use stator_catalog::rules::TablePlacement;
+use stator_model::api::{DescribeRestore, OperationKind, VectorIndexesAnswer};
+use stator_model::schema::{KeyAttribute, TableDescription, TableStatus};
+use stator_model::shape::{Document, check};
+use stator_model::{Error, ErrorKind, Result};
+use stator_server_control::insights::operations::{InsightsTarget, UpdateInsights};
+use stator_server_data::advice::counted;
+use stator_server_data::audit::detail::of_parameters;
+use stator_server_entry::{Action, Scope};
+
+use super::{hot_keys, partitions};
+use crate::Reply;
+use crate::format::{attribute_name, bytes, count, figure, moment};
+use crate::layout::{Page, badge, grid, tile};
+use crate::snapshot::Snapshot;
+use crate::visit::Visit;
+
+const KEYS_SHOWN: usize = 10;
+
+pub(crate) async fn show(visit: &Visit<'_>, name: &str) -> Result<Page> {
+    let table = match visit.table(name).await {
+        Err(error) if error.kind() == ErrorKind::ResourceNotFound => {
+            return Err(failed_restore(visit, name).await.unwrap_or(error));
+        }
+        table => table?,
+    };
+    let details = visit.index_details(name).await;
+    let snapshot = visit.snapshot().await?;
+    let known = snapshot.as_deref().and_then(|snapshot| Some((snapshot, snapshot.record(name)?)));
+    let is_unavailable =
+        snapshot.as_ref().is_some_and(|it| it.unavailable.contains(&table.table_id));
+    let state = status_of(name, table.status.name(), snapshot.as_deref());
+    let body = html! {
+        div #state data-live {
+            @if table.status == TableStatus::Creating {
+                p .finding.warning.notice { "The table is not ready: it is still being created or filled." }
+            } @else if is_unavailable {
+                p .finding.alarm.notice {
+                    "A partition has no leader, so the figures may lack its items. " a href="/" { "See the problems" }
+                }
+            }
+        }
+        dl #tiles .tiles data-live {
+            (tile("Items", &count(table.item_count)))
+            (tile("Size", &bytes(table.size_bytes)))
+            (tile("Partitions", &table.partitions.to_string()))
+            @if let Some((snapshot, _)) = known { (tile("Requests/s", &figure(snapshot.table_rate(name)))) }
+        }
+        div #indexes data-live { (indexes(&table, &details, &state, snapshot.as_deref())) }
+        div #partitions data-live {
+            @if let Some((snapshot, record)) = known {
+                section .card { h2 { "Partitions and replicas" } (partitions::map(snapshot, record)) }
+            }
+        }
+        div .columns {
+            section #settings .card data-live { h2 { "Settings" } (settings(&table, &state, known.map(|it| it.1))) }
+            div #keys data-live {
+                @if let Some((snapshot, record)) = known {
+                    @let keys = snapshot.hot_keys.iter().filter(|it| it.table_name.split(':').next() == Some(name));
+                    section .card {
+                        h2 { "Hottest keys" }
+                        (hot_keys::list(visit, snapshot, keys.take(KEYS_SHOWN)))
+                        (insights_form(record))
+                    }
+                }
+            }
+        }
+    };
+    Ok(Page::of_table(name, "", &body))
+}
+
+/// A restore that fails deletes its table. Returns the cause, if a missing table has ended so.
+async fn failed_restore(visit: &Visit<'_>, name: &str) -> Option<Error> {
+    let failure = visit.call(DescribeRestore::new(name)).await.ok()?.failure?;
+    Some(Error::new(
+        ErrorKind::ResourceNotFound,
+        format!("The table {name} does not exist: {failure}"),
+    ))
+}
+
+/// The status of a table or an index, from DynamoDB's name for it.
+pub(super) fn status(name: &str) -> Markup {
+    badge(if name == "ACTIVE" { "good" } else { "plain" }, &name.to_lowercase())
+}
+
+/// The status of a table, or of its index `TABLE:INDEX`. It is green only if the snapshot shows a
+/// leader for each partition.
+fn status_of(name: &str, recorded: &str, snapshot: Option<&Snapshot>) -> Markup {
+    let partitions = snapshot.into_iter().flat_map(|it| &it.cluster.partitions);
+    let own = partitions.filter(|it| it.table_name == name);
+    let lacks_leader = own.map(|it| it.leader_node_id.is_none()).max();
+    match lacks_leader {
+        Some(true) if recorded == "ACTIVE" => badge("alarm", "unavailable"),
+        Some(_) => status(recorded),
+        None => badge("plain", &recorded.to_lowercase()),
+    }
+}
+
+fn keys<'a>(keys: impl IntoIterator<Item = &'a KeyAttribute>) -> Markup {
+    let keys: Vec<_> = keys.into_iter().collect();
+    html! {
+        @for key in &keys { code { (attribute_name(&key.name)) } " " span .soft { (key.key_type.attribute_type().name()) } " " }
+        @if keys.is_empty() { "none" }
+    }
+}
+
+fn settings(table: &TableDescription, state: &Markup, record: Option<&TableRecord>) -> Markup {
+    let stream = table.latest_stream.as_ref().filter(|stream| stream.is_on);
+    let regions: Vec<_> = table.replicas.iter().map(|replica| &*replica.region_name).collect();
+    html! {
+        dl .facts {
+            dt { "State" } dd { (state) }
+            dt { "Partition key" } dd { (keys(table.key_schema.partition_keys())) }
+            dt { "Sort key" } dd { (keys(table.key_schema.sort_keys())) }
+            dt { "Stream" } dd { (stream.map_or("off", |stream| stream.view.name())) }
+            @if let Some(record) = record {
+                dt { "Expiry" }
+                dd { @if let Some(name) = &record.settings.expires_by { "by " code { (attribute_name(name)) } } @else { "off" } }
+                @let recovery = record.settings.archive.as_ref().and_then(|it| it.recovery.as_ref());
+                dt { "Point-in-time recovery" } dd { (recovery.map_or_else(|| "off".to_owned(), |it| counted(it.days, "day"))) }
+                dt { "Copies" } dd { (record.copies.map_or_else(|| "as the cluster".to_owned(), |it| it.to_string())) }
+                @let placement = TablePlacement::of(record).unwrap_or_default();
+                @if let Some(label) = &placement.label { dt { "Node label" } dd { (label) } }
+                @if let Some(zone) = &placement.leader_zone { dt { "Leader zone" } dd { (zone) } }
+            }
+            dt { "Other regions" } dd { @if regions.is_empty() { "none" } @else { (regions.join(", ")) } }
+            dt { "Deletion protection" } dd { @if table.deletion_protection { "on" } @else { "off" } }
+            dt { "Created" } dd { (moment(table.created_ms)) }
+        }
+    }
+}
+
+fn indexes(
+    table: &TableDescription,
+    details: &VectorIndexesAnswer,
+    state: &Markup,
+    snapshot: Option<&Snapshot>,
+) -> Markup {
+    let rows = html! {
+        @for described in &table.global_indexes {
+            @let index = &described.index;
+            tr {
+                th scope="row" { (index.name) } td { "global" }
+                td { (keys(index.partition_keys())) } td { (keys(index.sort_keys())) }
+                td { (index.projection.name()) }
+                td { (status_of(&format!("{}:{}", table.table_name, index.name), described.status.name(), snapshot)) }
+                td .number { (count(described.item_count)) }
+            }
+        }
+        @for described in &details.vector_indexes {
+            @let index = &described.index;
+            tr {
+                th scope="row" { (index.name) } td { "vector" } td { (keys(&index.hash)) }
+                td { code { (attribute_name(&index.attribute)) } " " span .soft { (index.dimensions) ", " (index.distance.name()) } }
+                td { (index.projection.name()) }
+                td { (status_of(&format!("{}:{}", table.table_name, index.name), described.status.name(), snapshot)) }
+                td .number { (count(described.item_count)) }
+            }
+        }
+        @for index in &table.key_schema.local_indexes {
+            tr {
+                th scope="row" { (index.name) } td { "local" }
+                td { (keys([&table.key_schema.partition])) } td { (keys([&index.sort])) }
+                td { (index.projection.name()) } td { (state) } td {}
+            }
+        }
+    };
+    let heads = ["Index", "Kind", "Partition key", "Sort key", "Attributes", "State", ">Entries"];
+    let skipped = html! {
+        @for index in &details.skipped_items {
+            @if let Some(items) = index.count {
+                p .soft {
+                    "The index " code { (index.index_name) } " skips " (counted(items, "item")) ", "
+                    @if items > 1 { "for example " } "because " (index.reason) "."
+                }
+            }
+        }
+    };
+    html! { @if !rows.0.is_empty() { section .card { h2 { "Indexes" } (grid(&heads, &rows)) (skipped) } } }
+}
+
+fn insights_form(table: &TableRecord) -> Markup {
+    let switch = switches(table).get("").map(|switch| switch.is_enabled);
+    html! {
+        form .inline method="post" action={ "/tables/" (table.name) "/insights" } {
+            span .soft.whole {
+                "Keys are sampled "
+                @match switch { Some(true) => "always.", Some(false) => "without their values.", None => "while a console is open." }
+            }
+            @if switch != Some(true) { button name="action" value="ENABLE" { "Always sample" } }
+            @if switch != Some(false) { button name="action" value="DISABLE" { "Hide keys" } }
+        }
+    }
+}
+
+pub(crate) async fn switch_insights(visit: &Visit<'_>, name: &str) -> Result<Reply> {
+    const KIND: OperationKind = OperationKind::UpdateContributorInsights;
+    let (cx, wanted) = (visit.data_context()?, visit.form.get("action"));
+    let fields =
+        [Document::text("TableName", name), Document::text("ContributorInsightsAction", wanted)];
+    check(KIND.name(), &fields)?;
+    let target = InsightsTarget { table_name: name.to_owned(), index_name: String::new() };
+    let request = UpdateInsights { target, is_enabled: wanted == "ENABLE" };
+    let detail = &of_parameters(KIND, &fields);
+    let action = Action { detail, ..Action::new(KIND, Scope::of_table(Some(name)), 0) };
+    visit.entry().enter(action, &cx, |node| node.tables.update_insights(&request, &cx)).await?;
+    Ok(Reply::Redirect(format!("/tables/{name}")))
+}

@@ -1,0 +1,142 @@
+//! Shows the triggers of a table, and their abandoned batches.
+
+use maud::{Markup, html};
+use stator_model::api::{
+    ListTriggerFailures, ListTriggers, OperationKind, ResendTriggerFailure, TriggerDescription,
+};
+use stator_model::{Error, ErrorKind, Result};
+
+use super::trigger_forms::{creation_form, deletion_form, fields_of, pause_button, update_form};
+use crate::Reply;
+use crate::format::{count, duration, link, moment};
+use crate::layout::{Page, badge, grid};
+use crate::visit::{Form, Visit};
+
+pub(super) const TAB: &str = "/triggers";
+
+/// The path of one trigger's page.
+pub(super) fn path_of(table: &str, name: &str, after: &str) -> String {
+    link(&format!("/tables/{table}/trigger"), &[("name", name), ("after", after)])
+}
+
+async fn read(visit: &Visit<'_>, table: &str) -> Result<Vec<TriggerDescription>> {
+    // A URL can contain a token.
+    visit.data_context()?;
+    Ok(visit.call(ListTriggers::new(table)).await?.triggers)
+}
+
+pub(crate) async fn list(visit: &Visit<'_>, table: &str) -> Result<Page> {
+    let triggers = read(visit, table).await?;
+    let described = visit.table(table).await;
+    let lacks_stream = described.is_ok_and(|it| !it.latest_stream.is_some_and(|it| it.is_on));
+    let body = html! {
+        (overview(visit, &triggers))
+        @if lacks_stream {
+            p .finding.notice { "A trigger reads the table's stream. " a href={ "/tables/" (table) "/changes" } { "Enable the stream first" } }
+        } @else {
+            (creation_form(&Form::default(), table).card_for(visit, OperationKind::CreateTrigger, table))
+        }
+    };
+    Ok(Page::of_table(table, TAB, &body))
+}
+
+fn overview(visit: &Visit<'_>, triggers: &[TriggerDescription]) -> Markup {
+    let rows = html! { @for trigger in triggers { (row(visit, trigger)) } };
+    html! {
+        section #triggers .card data-live {
+            @if triggers.is_empty() {
+                p .soft { "The table has no triggers. A trigger sends its changes to an HTTP endpoint or a Lambda function." }
+            } @else {
+                (grid(&["Trigger", "State", "Receiver", ">Lag", ">Abandoned batches", ""], &rows))
+            }
+            @for trigger in triggers {
+                @if let Some(why) = &trigger.last_error { p .finding.warning.wrap { (trigger.trigger_name) ": " (why) } }
+                @for why in &trigger.warnings { p .finding.warning.wrap { (trigger.trigger_name) ": " (why) } }
+                @if let Some(ms) = trigger.missed_ms {
+                    p .finding.alarm {
+                        (trigger.trigger_name) " missed expired changes at " (moment(ms)) ". Update its receiver from a scan, then run "
+                        code { "stator trigger dismiss " (trigger.table_name) " " (trigger.trigger_name) } "."
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn row(visit: &Visit<'_>, trigger: &TriggerDescription) -> Markup {
+    let (table, name) = (trigger.table_name.as_str(), trigger.trigger_name.as_str());
+    let is_paused = trigger.options.is_paused == Some(true);
+    let tone = match &trigger.last_error {
+        _ if is_paused || trigger.has_ended || trigger.is_starting => "plain",
+        Some(_) => "warning",
+        None => "good",
+    };
+    let may_pause = visit.may(OperationKind::UpdateTrigger, Some(table));
+    html! {
+        tr {
+            th scope="row" { a href=(path_of(table, name, "")) { (name) } }
+            td { (badge(tone, trigger.state())) }
+            td { code { (trigger.receiver()) } }
+            td .number { @if let Some(ms) = trigger.lag_ms { (duration(ms as f64)) } @else { "unknown" } }
+            td .number { (count(trigger.abandoned)) }
+            td { @if may_pause { (pause_button(table, name, is_paused)) } }
+        }
+    }
+}
+
+pub(crate) async fn show(visit: &Visit<'_>, table: &str) -> Result<Page> {
+    let name = visit.form.get("name");
+    let trigger = read(visit, table).await?.into_iter().find(|it| it.trigger_name == name);
+    let trigger = trigger
+        .ok_or_else(|| Error::new(ErrorKind::ResourceNotFound, "The table has no such trigger"))?;
+    let fields = fields_of(&trigger);
+    let failures = failures(visit, table, name).await;
+    let failures = failures.unwrap_or_else(|error| html! { p .finding { (error.message()) } });
+    let body = html! {
+        (overview(visit, std::slice::from_ref(&trigger)))
+        section #failures .card data-live { h2 { "Abandoned batches" } (failures) }
+        @if trigger.kinesis_stream_arn.is_some() {
+            p .soft { "Change a Kinesis destination through DynamoDB's API." }
+        } @else {
+            div .columns {
+                (update_form(&fields, table).card_for(visit, OperationKind::UpdateTrigger, table))
+                div { (deletion_form(&fields, table).card_for(visit, OperationKind::DeleteTrigger, table)) }
+            }
+        }
+    };
+    Ok(Page::of_table(table, TAB, &body))
+}
+
+async fn failures(visit: &Visit<'_>, table: &str, name: &str) -> Result<Markup> {
+    let mut request = ListTriggerFailures::new(table, name);
+    request.next_token = visit.form.given("after").map(str::to_owned);
+    let page = visit.call(request).await?;
+    let is_denied = !visit.may(OperationKind::ResendTriggerFailure, Some(table));
+    let rows = html! {
+        @for failure in &page.failures {
+            tr {
+                th scope="row" { (moment(failure.failed_ms)) }
+                td .number { (failure.records) } td .number { (failure.attempts) } td { (failure.reason) }
+                td { form .inline.tight method="post" action={ "/tables/" (table) "/trigger/resend" } {
+                    input type="hidden" name="name" value=(name);
+                    button name="id" value=(failure.id) disabled[is_denied] { "Send again" }
+                } }
+            }
+        }
+    };
+    Ok(html! {
+        @if page.failures.is_empty() { p .soft { "No batch waits to be sent again." } }
+        @else { (grid(&["Failed", ">Changes", ">Attempts", "Reason", ""], &rows)) }
+        @if let Some(after) = &page.next_token { p { a href=(path_of(table, name, after)) { "Next page" } } }
+    })
+}
+
+pub(crate) async fn resend(visit: &Visit<'_>, table: &str) -> Result<Reply> {
+    let name = visit.form.get("name");
+    match visit.call(ResendTriggerFailure::new(table, name, visit.form.get("id"))).await?.error {
+        Some(why) => {
+            Err(Error::validation(format!("The batch has failed again, and is kept: {why}")))
+        }
+        None => Ok(visit.done(&path_of(table, name, ""), html! { "The batch is delivered." })),
+    }
+}

@@ -1,0 +1,43 @@
+//! The one way into a node, for every operation of clients and other regions.
+//!
+//! ```text
+//! listener decodes ──▶ Entry::enter: authorize ─▶ admit ─▶ run ─▶ record ──▶ listener encodes
+//! ```
+//! The listeners for clients have only an [`Entry`], which gives them the node's parts inside
+//! [`Entry::enter`] and nowhere else. So they cannot look up a table before the request is allowed.
+//! The service for other nodes checks their identity, and enters here for forwarded requests.
+//!
+//! `passage` has the steps for callers on the network: their permissions (`permissions`,
+//! `regions`), their limits, and the audit log.
+//!
+//! This crate is internal to `stator-server`, whose invariants it follows. Its API can change in
+//! any release.
+//!
+//! # Layers
+//! A module uses only those in the rows below it, and those to its right in its own row.
+//! `server/tests/layers.rs` checks this table.
+//!
+//! | layer | modules |
+//! |---|---|
+//! | the entry | `entry` |
+//! | callers on the network | `passage`, `permissions`, `regions` |
+//! | requests | `dispatch`, `action` |
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
+#![cfg_attr(
+    not(feature = "server"),
+    allow(dead_code, unreachable_pub, reason = "only listeners and other nodes use it")
+)]
+
+mod action;
+mod dispatch;
+mod entry;
+#[cfg(feature = "server")]
+mod passage;
+#[cfg(feature = "server")]
+mod permissions;
+#[cfg(feature = "server")]
+mod regions;
+
+pub use self::action::{Action, Scope};
+pub use self::dispatch::serve;
+pub use self::entry::{Entry, Failure};
