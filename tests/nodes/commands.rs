@@ -7,8 +7,8 @@ use std::thread;
 use stator_test_workload::runner::{Runner, Trial, verdict};
 
 use crate::{
-    SEEDS, feeds, isolation, jobs, losses, mutations, replay, routes, run_seeds, triggers,
-    unrecorded_split, vectors, write_trace, zones,
+    SEEDS, feeds, isolation, jobs, losses, mutations, outdated_record, replay, routes, run_seeds,
+    triggers, unrecorded_split, vectors, write_trace, zones,
 };
 
 const USAGE: &str = "\
@@ -40,6 +40,7 @@ fn tests() -> Vec<Trial> {
         test("jobs::calls", || jobs::fail_each_call(0..usize::MAX)).with_ignored_flag(true),
         test("routes", routes::run),
         test("isolation", isolation::run),
+        test("outdated_record", outdated_record::run),
         test("feeds", || feeds::run_seeds(feeds::SEEDS)),
         test("vectors", || vectors::run_seeds(vectors::SEEDS)),
         test("triggers", || triggers::run_seeds(triggers::SEEDS)),

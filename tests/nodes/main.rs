@@ -34,7 +34,7 @@
 //! [`zones`]: distant zones, their loss, and the placement of replicas and leaders.
 //! [`isolation`]: writes on a node that reaches no other one.
 //! [`mutations`]: the bugs planted in routing.
-//! [`scenario`] runs these ten.
+//! [`scenario`] runs these eleven.
 
 #![allow(clippy::print_stdout)]
 
