@@ -30,6 +30,7 @@ TESTS = CHECKOUT / "packaging/tests"
 MONITORING = CHECKOUT / "packaging/monitoring"
 # The cluster of this test has no other region, and a lag appears only while there is one.
 RARE_METRICS = re.compile("stator_region_|stator_index_lag_seconds")
+IS_MACOS = sys.platform == "darwin"
 
 
 def check(condition: object, problem: str) -> None:
@@ -87,6 +88,12 @@ def try_archive(scratch: Path) -> None:
     Path("/usr/local/bin/stator").unlink()
 
 
+def try_macos_archive(scratch: Path) -> None:
+    run(["tar", "-xf", package("*-macos.tar.gz"), "-C", scratch, "--strip-components=1"])
+    run(["test", "-s", scratch / "share/man/man1/stator-serve.1.gz"])
+    try_program([scratch / "bin/stator"], scratch)
+
+
 def try_deb(scratch: Path) -> None:
     unit = Path("/lib/systemd/system/stator.service")
     run(["dpkg", "--install", package("*.deb")])
@@ -125,7 +132,8 @@ def try_npm(scratch: Path) -> None:
     shutil.copytree(TESTS / "init", project / "init")
     shutil.copy(TESTS / "fixtures_test.js", project / "fixtures.test.js")
     (project / "package.json").write_text("{}")
-    run(["npm", "install", "--offline", "--no-audit", package("*.tgz")], cwd=project)
+    tarball = package("stator-db-*.tgz")
+    run(["npm", "install", "--offline", "--no-audit", tarball], cwd=project)
     try_program([project / "node_modules/.bin/stator"], scratch)
     run(["node", "--input-type=module", "-e", "import { fixture } from 'stator-db'"], cwd=project)
 
@@ -294,6 +302,8 @@ def try_cluster(scratch: Path) -> None:
 def main() -> None:
     steps = [try_archive, try_deb, try_wheel, try_npm, try_image, try_testcontainers, try_cluster]
     by_name = {step.__name__.removeprefix("try_"): step for step in steps}
+    if IS_MACOS:
+        by_name = {"archive": try_macos_archive, "wheel": try_wheel, "npm": try_npm}
     names = sys.argv[1:] or list(by_name)
     check(
         set(names) <= set(by_name),
@@ -301,18 +311,17 @@ def main() -> None:
     )
     path = os.environ["PATH"]
     os.environ.clear()
-    with tempfile.TemporaryDirectory() as folder:
-        scratch = Path(folder)
+    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
+        scratch = Path(folder).resolve()
         os.environ.update(PATH=path, HOME=folder, AWS_EC2_METADATA_DISABLED="true")
-        isolate(scratch)
+        if not IS_MACOS:
+            isolate(scratch)
+            stack.callback(run, ["umount", "--lazy", scratch / "layers"])
         os.chdir(scratch)
-        try:
-            for name in names:
-                start = time.monotonic()
-                by_name[name](scratch)
-                print(f"{name}: passed in {time.monotonic() - start:.0f} s", flush=True)
-        finally:
-            run(["umount", "--lazy", scratch / "layers"])
+        for name in names:
+            start = time.monotonic()
+            by_name[name](scratch)
+            print(f"{name}: passed in {time.monotonic() - start:.0f} s", flush=True)
 
 
 if __name__ == "__main__":

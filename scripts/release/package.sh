@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Replaces the packages in target/packages: scripts/release/package.sh [--quick] [archive|deb|wheel|npm|image]...
 #
-# The default is all packages. scripts/release/pgo.sh builds their program. With --quick, the program is built once, without profile-guided optimization.
+# The default is all packages; macOS has no deb and no image. scripts/release/pgo.sh builds their program. With --quick, the program is built once, without profile-guided optimization.
 # STATOR=PROGRAM packages a program that is built already. The first run installs further tools into target/sdks.
-# All need Linux, cargo and python3. In addition:
+# All need Linux or macOS, cargo and python3. In addition:
 #   deb    dpkg-dev and xz-utils
 #   wheel  python3-venv
 #   npm    npm
@@ -11,22 +11,23 @@
 set -euo pipefail
 if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
 quick=
-kinds=()
+kinds=
 for argument; do
   case $argument in
   --quick) quick=1 ;;
-  archive | deb | wheel | npm | image) [[ ${kinds[*]} == *$argument* ]] || kinds+=("$argument") ;;
+  archive | deb | wheel | npm | image) [[ $kinds == *$argument* ]] || kinds+=" $argument" ;;
   *)
     echo "usage: scripts/release/package.sh [--quick] [archive|deb|wheel|npm|image]..." >&2
     exit 2
     ;;
   esac
 done
-((${#kinds[@]})) || kinds=(archive deb wheel npm image)
-program=${STATOR:+$(realpath --canonicalize-existing "$STATOR")}
+program=${STATOR:+$(realpath "$STATOR")}
 cd "$(dirname "$0")/../.."
 # shellcheck source=scripts/check/sdks/install.sh
 source scripts/check/sdks/install.sh
+# shellcheck source=scripts/release/common.sh
+source scripts/release/common.sh
 umask 022
 
 # Cargo.toml names these folders, too.
@@ -34,26 +35,39 @@ work=$PWD/target/packaging
 files=$work/files
 packages=$work/packages
 machine=$(uname -m)
+if [[ $(uname -s) == Darwin ]]; then
+  system=macos
+  kinds=${kinds:-archive wheel npm}
+  # The oldest version that runs the program. The compilers read it, and the wheel's name has it.
+  export MACOSX_DEPLOYMENT_TARGET=13.0
+else
+  system=linux
+  kinds=${kinds:-archive deb wheel npm image}
+fi
 
 check_tools() {
-  local kind tool
-  local -A tools=([archive]=tar [deb]='dpkg-shlibdeps xz' [npm]='node npm' [image]='apt-get dpkg-deb podman')
-  for kind in "${kinds[@]}"; do
-    for tool in cargo python3 ${tools[$kind]-}; do
-      if ! command -v "$tool" >/dev/null; then
-        echo "the package \"$kind\" needs $tool: see scripts/release/package.sh --help" >&2
-        exit 1
-      fi
+  local kind tool tools
+  [[ -z $program || -x $program ]] || fail "$program is not a program (from STATOR)"
+  for kind in $kinds; do
+    case $kind in
+    archive) tools=tar ;;
+    deb) tools='dpkg-shlibdeps xz' ;;
+    wheel) tools= ;;
+    npm) tools='node npm' ;;
+    image) tools='apt-get dpkg-deb podman' ;;
+    esac
+    for tool in cargo python3 $tools; do
+      command -v "$tool" >/dev/null || fail "the package \"$kind\" needs $tool: see scripts/release/package.sh --help"
     done
   done
 }
 
 download() {
   local kind
-  for kind in "${kinds[@]}"; do
+  for kind in $kinds; do
     case $kind in
     deb) cargo install --quiet cargo-deb --version 3.8.0 --debug --locked --no-default-features --root "$SDKS/cargo-deb" ;;
-    wheel) install_python packaging auditwheel==6.8.2 hatchling==1.33.0 patchelf==0.19.3.0 wheel==0.48.0 ;;
+    wheel) install_python packaging hatchling==1.33.0 wheel==0.48.0 {auditwheel==6.8.2,patchelf==0.19.3.0}'; sys_platform == "linux"' ;;
     npm) install_js typescript typescript@5.9.3 @types/node@20.19.0 ;;
     image) unpack_system ;;
     esac
@@ -100,25 +114,32 @@ build_program() {
 # Collects the files that the packages share, in the layout of /usr/local.
 collect_files() {
   local stator=$files/bin/stator share=$files/share
-  install -D "$program" "$stator"
+  mkdir -p "$files/bin"
+  install "$program" "$stator"
   version=$("$stator" --version | cut -d' ' -f2)
   mkdir -p "$share"/{bash-completion/completions,zsh/site-functions,fish/vendor_completions.d,man/man1,doc/stator,stator}
   "$stator" completions bash >"$share/bash-completion/completions/stator"
   "$stator" completions zsh >"$share/zsh/site-functions/_stator"
   "$stator" completions fish >"$share/fish/vendor_completions.d/stator.fish"
   "$stator" manual "$share/man/man1" >/dev/null
-  gzip --best --no-name "$share"/man/man1/*.1
+  gzip -9 -n "$share"/man/man1/*.1
   cp README.md CHANGELOG.md LICENSE-APACHE LICENSE-MIT "$work/LICENSE-THIRD-PARTY" "$share/doc/stator"
   cp packaging/stator.toml packaging/monitoring/{alerts.yml,dashboard.json} "$share/stator"
-  install -D --mode 644 docs/stator.service "$files/lib/systemd/system/stator.service"
+  if [[ $system == linux ]]; then install -D --mode 644 docs/stator.service "$files/lib/systemd/system/stator.service"; fi
+  mv "$work/dependencies.csv" "$packages/stator-$version-$machine-$system-dependencies.csv"
 }
 
 make_archive() {
-  local name=stator-$version-$machine-linux
-  cp -r --link "$files" "$work/$name"
+  local name=stator-$version-$machine-$system flags=(--sort name --owner 0 --group 0)
+  if [[ $system == macos ]]; then flags=(--no-xattrs --uid 0 --gid 0); fi
+  cp -R "$files" "$work/$name"
   # The README and the manual link to these.
-  cp -r --parents ARCHITECTURE.md CONTRIBUTING.md docs examples packaging/{compose,helm,monitoring} "$work/$name/share/doc/stator"
-  tar --create --gzip --file "$packages/$name.tar.gz" --sort name --owner 0 --group 0 --numeric-owner --directory "$work" "$name"
+  local doc=$work/$name/share/doc/stator
+  mkdir "$doc/packaging"
+  cp -R ARCHITECTURE.md CONTRIBUTING.md docs examples "$doc"
+  cp -R packaging/{compose,helm,monitoring} "$doc/packaging"
+  # Without the variable, macOS adds a hidden file for each file's metadata.
+  COPYFILE_DISABLE=1 tar -czf "$packages/$name.tar.gz" "${flags[@]}" --numeric-owner -C "$work" "$name"
 }
 
 make_deb() {
@@ -129,11 +150,16 @@ make_deb() {
 
 # maturin would compile the program again. auditwheel finds the oldest manylinux tag that the program allows.
 make_wheel() (
-  cp -r packaging/python "$work/python"
+  cp -R packaging/python "$work/python"
   cd "$work/python"
   cp "$files"/share/doc/stator/LICENSE-* "$files/bin/stator" .
   export PATH=$SDKS/packaging/bin:$PATH
   PACKAGE_VERSION=$version HATCH_QUIET=1 hatchling build --target wheel
+  if [[ $system == macos ]]; then
+    wheel tags --remove --platform-tag "macosx_${MACOSX_DEPLOYMENT_TARGET/./_}_$machine" dist/*.whl >/dev/null
+    mv dist/*.whl "$packages"
+    return
+  fi
   wheel tags --remove --platform-tag "linux_$machine" dist/*.whl >/dev/null
   auditwheel repair --wheel-dir "$packages" dist/*.whl 2>auditwheel.log || {
     cat auditwheel.log >&2
@@ -141,27 +167,36 @@ make_wheel() (
   }
 )
 
+# The files of a platform have its name, so that assemble.sh can merge the packages.
 make_npm() (
-  local modules=$SDKS/typescript/node_modules
-  cp -r packaging/npm "$work/npm"
+  local modules=$SDKS/typescript/node_modules platform
+  platform=$(uname -s)-$machine
+  cp -R packaging/npm "$work/npm"
   cd "$work/npm"
-  cp -r "$files"/share/doc/stator/LICENSE-* "$files/bin" .
+  mkdir bin
+  mv stator.sh bin/stator
+  cp "$files/bin/stator" "bin/stator-$platform"
+  cp "$files"/share/doc/stator/LICENSE-* .
+  mv LICENSE-THIRD-PARTY "LICENSE-THIRD-PARTY-$platform"
   "$modules/.bin/tsc" --typeRoots "$modules/@types" --emitDeclarationOnly
   rm tsconfig.json
   npm pkg set "version=$version" "cpu[0]=$(node --print process.arch)"
+  if [[ $system == macos ]]; then
+    npm pkg set 'os[0]=darwin'
+    npm pkg delete libc
+  fi
   npm pack --loglevel error --pack-destination "$packages" >/dev/null
 )
 
 # The archive has Docker's format, because OCI's own has no field for a health check. It is not compressed, because podman 4.3 refuses that.
 make_image() {
-  local podman=(podman --root "$store/root" --runroot "$store/run" --tmpdir "$store/tmp" --storage-driver vfs --events-backend none)
   local tags=(localhost/stator:latest "localhost/stator:$version")
   cp -r packaging/image/. "$files/bin/stator" "$files/share/doc" "$work/image"
   mkdir -p "$work"/image/{home/dynamodblocal/data,volume/stator}
   chmod 700 "$work/image/volume/stator"
-  "${podman[@]}" build --quiet --format docker --layers=false --label "org.opencontainers.image.version=$version" "${tags[@]/#/--tag=}" "$work/image" >/dev/null
-  "${podman[@]}" save --quiet --format docker-archive --output "$packages/stator-$version-$machine-image.tar" "${tags[@]}"
-  "${podman[@]}" rmi --all >/dev/null
+  private_podman build --quiet --format docker --layers=false --label "org.opencontainers.image.version=$version" "${tags[@]/#/--tag=}" "$work/image" >/dev/null
+  private_podman save --quiet --format docker-archive --output "$packages/stator-$version-$machine-image.tar" "${tags[@]}"
+  private_podman rmi --all >/dev/null
 }
 
 step() {
@@ -169,7 +204,6 @@ step() {
   "$@"
 }
 
-# podman's files are outside the checkout, because it limits the length of their paths.
 store=$(mktemp -d)
 trap 'rm -rf "$store"' EXIT
 rm -rf "$work"
@@ -177,11 +211,11 @@ mkdir -p "$packages"
 # The steps that download come first, so that they do not fail after a long build.
 check_tools
 step download
-python3 packaging/licenses.py >"$work/LICENSE-THIRD-PARTY"
+python3 packaging/licenses.py "$work/dependencies.csv" >"$work/LICENSE-THIRD-PARTY"
 step build_program
 step collect_files
-for kind in "${kinds[@]}"; do step "make_$kind"; done
-(cd "$packages" && sha256sum -- * >"$work/SHA256SUMS" && mv "$work/SHA256SUMS" .)
+for kind in $kinds; do step "make_$kind"; done
+write_checksums "$packages"
 rm -rf target/packages
 mv "$packages" target/packages
 rm -rf "$work"
