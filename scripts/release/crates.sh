@@ -19,7 +19,7 @@ cargo package "${flags[@]}" "$@"
 while read -r name version; do
   crate=target/package/$name-$version.crate
   bytes=$(wc -c <"$crate")
-  ((bytes <= 10 * 1024 * 1024)) || fail "$crate has $bytes bytes, and the registry accepts 10 MiB: set \`include\` in its Cargo.toml"
+  ((bytes <= 10 * 1024 * 1024)) || fail "$crate has $bytes bytes, and the registry accepts 10 MiB: set \`exclude\` in its Cargo.toml"
   manifest=$(tar -xzOf "$crate" "$name-$version/Cargo.toml")
   for field in description license; do
     grep -q "^$field = " <<<"$manifest" || fail "$name has no \`$field\` in its Cargo.toml"
