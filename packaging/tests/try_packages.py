@@ -28,8 +28,8 @@ CHECKOUT = Path(__file__).resolve().parents[2]
 COMPOSE = CHECKOUT / "packaging/compose"
 TESTS = CHECKOUT / "packaging/tests"
 MONITORING = CHECKOUT / "packaging/monitoring"
-# The cluster of this test has no other region, and a lag appears only while there is one.
-RARE_METRICS = re.compile("stator_region_|stator_index_lag_seconds")
+# The cluster of this test has no other region, and a lag appears only while work is pending.
+RARE_METRICS = re.compile("stator_region_|stator_(index|work)_lag_seconds")
 IS_MACOS = sys.platform == "darwin"
 
 
@@ -280,8 +280,14 @@ def try_cluster(scratch: Path) -> None:
         arn = backup["BackupDetails"]["BackupArn"]
         wait_until(lambda: "AVAILABLE" in str(client(balancer).describe_backup(BackupArn=arn)))
 
+        # HAProxy has sent all requests of this client to one node.
+        busiest = "topk(1, sum by (instance) (stator_requests_total) > 3)"
+        wait_until(lambda: query(prometheus, busiest))
+        chosen = query(prometheus, busiest)[0]["metric"]["instance"].split(":")[0]
+
         def has_rates() -> bool:
-            client(balancer).scan(TableName="music")
+            for name in names:
+                client(f"http://{addresses[name]}:7400").scan(TableName="music")
             rates = "sum by (instance) (rate(stator_requests_total[1m])) > 0"
             return len(query(prometheus, rates)) == len(nodes)
 
@@ -289,12 +295,9 @@ def try_cluster(scratch: Path) -> None:
         wait_until(lambda: query(prometheus, "stator_table_items"))
         check_queries(prometheus)
 
-        nodes[0].stop(signal.SIGKILL)
-        # Each client opens a new connection, so HAProxy tries every node.
-        for _ in range(2 * len(nodes)):
-            client(balancer).put_item(
-                TableName="music", Item={"artist": {"S": "a"}, "song": {"S": "b"}}
-            )
+        nodes[names.index(chosen)].stop(signal.SIGKILL)
+        item = {"artist": {"S": "a"}, "song": {"S": "b"}}
+        client(balancer).put_item(TableName="music", Item=item)
         alerts = 'ALERTS{alertname=~"StatorNodeDown|StatorNodeLost"}'
         wait_until(lambda: len(query(prometheus, alerts)) == 2)
 
