@@ -11,7 +11,7 @@ cd "$(dirname "$0")/../.."
 source scripts/check/sdks/install.sh
 install_python rolling boto3==1.45.6
 if [ -z "${STATOR-}" ]; then
-  cargo build --bin stator
+  cargo build --profile test --bin stator
   STATOR=$PWD/target/debug/stator
 fi
 AWS_EC2_METADATA_DISABLED=true STATOR_TRIGGER_HOSTS=loopback exec "$SDKS/rolling/bin/python" scripts/check/alarms.py "$STATOR" "$@"

@@ -16,7 +16,7 @@ packages=(rclone opentofu terraform-provider-aws)
 AWS=${AWS-$tools/bin/aws}
 [[ -e $tools/bin/tofu && -e $AWS ]] || micromamba create --yes --quiet --prefix "$tools" --channel conda-forge "${packages[@]}"
 if [ -z "${STATOR-}" ]; then
-  cargo build --workspace --bin stator
+  cargo build --profile test --workspace --bin stator
   STATOR=$PWD/target/debug/stator
 fi
 PYTHONPATH=scripts exec "$SDKS/backups-boto3/bin/python" scripts/check/sdks/backups_test.py "$(realpath "$STATOR")" "$AWS" "$tools"

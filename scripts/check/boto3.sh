@@ -15,7 +15,7 @@ if ! "$python" -c 'import boto3' 2>/dev/null; then
 fi
 "$python" scripts/check/shapes.py --check
 if [ -z "${STATOR-}" ]; then
-  cargo build --bin stator
+  cargo build --profile test --bin stator
   STATOR=$PWD/target/debug/stator
 fi
 "$python" scripts/check/sdks/tls_test.py "$STATOR"

@@ -11,7 +11,7 @@ cd "$(dirname "$0")/../.."
 peers=$PWD/target/differential
 scripts/measure/install-emulators.sh
 if [ -z "${STATOR-}" ]; then
-  cargo build --workspace --bin stator
+  cargo build --profile test --workspace --bin stator
   STATOR=$PWD/target/debug/stator
 fi
 exec python3 scripts/check/differential/run.py --stator "$STATOR" \

@@ -13,7 +13,7 @@ hash ip curl openssl helm kubectl etcd kube-apiserver kube-controller-manager ku
 source scripts/check/sdks/install.sh
 install_python kubernetes boto3==1.45.6
 if [ -z "${STATOR-}" ]; then
-  cargo build --workspace --bin stator
+  cargo build --profile test --workspace --bin stator
   STATOR=target/debug/stator
 fi
 work=$PWD/target/kubernetes

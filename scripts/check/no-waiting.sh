@@ -11,7 +11,7 @@ source scripts/check/sdks/install.sh
 install_python boto3 boto3==1.45.6
 install_js no-waiting @aws-sdk/client-dynamodb@3.1189.0
 if [ -z "${STATOR-}" ]; then
-  cargo build --workspace --bin stator
+  cargo build --profile test --workspace --bin stator
   STATOR=$PWD/target/debug/stator
 fi
 export NODE_PATH=$SDKS/no-waiting/node_modules NODE_NO_WARNINGS=1

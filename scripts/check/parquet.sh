@@ -10,7 +10,7 @@ cd "$(dirname "$0")/../.."
 source scripts/check/sdks/install.sh
 install_python parquet duckdb==2.0.1 pandas==3.1.2 polars==2.2.0 pyarrow==27.0.0 pyspark==4.3.0
 if [ -z "${STATOR-}" ]; then
-  cargo build --workspace --bin stator
+  cargo build --profile test --workspace --bin stator
   STATOR=$PWD/target/debug/stator
 fi
 export STATOR PYTHONPATH=scripts AWS_EC2_METADATA_DISABLED=true

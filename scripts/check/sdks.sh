@@ -16,7 +16,7 @@ elif (($#)); then
   exit 2
 fi
 if [ -z "${STATOR-}" ]; then
-  cargo build --workspace --bin stator
+  cargo build --profile test --workspace --bin stator
   STATOR=$PWD/target/debug/stator
 fi
 sdks=$PWD/target/sdks

@@ -10,7 +10,7 @@ if [[ ${1-} != --inside ]]; then
   source scripts/check/sdks/install.sh
   install_python awscli awscli==1.46.3
   if [ -z "${STATOR-}" ]; then
-    cargo build --bin stator
+    cargo build --profile test --bin stator
     STATOR=$PWD/target/debug/stator
   fi
   work=$(mktemp -d)

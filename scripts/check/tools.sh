@@ -89,7 +89,7 @@ for name; do
   fi
 done
 if [[ -z $program ]]; then
-  cargo build --workspace --bin stator
+  cargo build --profile test --workspace --bin stator
   program=$PWD/target/debug/stator
 fi
 work=$(mktemp -d)

@@ -10,7 +10,7 @@ cd "$(dirname "$0")/../.."
 source scripts/check/sdks/install.sh
 install_python triggers boto3==1.45.6 aws-lambda-powertools==3.42.2 moto==5.2.7 flask==3.1.3 flask-cors==6.1.0 standardwebhooks==1.0.0
 if [ -z "${STATOR-}" ]; then
-  cargo build --workspace --bin stator
+  cargo build --profile test --workspace --bin stator
   STATOR=$PWD/target/debug/stator
 fi
 unset AWS_SESSION_TOKEN AWS_PROFILE

@@ -10,7 +10,7 @@ cd "$(dirname "$0")/../.."
 source scripts/check/sdks/install.sh
 install_python boto3 boto3==1.45.6
 if [ -z "${STATOR-}" ]; then
-  cargo build --workspace --bin stator
+  cargo build --profile test --workspace --bin stator
   STATOR=$PWD/target/debug/stator
 fi
 export STATOR PYTHONPATH=packaging/python AWS_EC2_METADATA_DISABLED=true

@@ -95,7 +95,8 @@ fn words(line: &str) -> Vec<String> {
 
 /// Returns the arguments of the commands that are lines of their own.
 fn commands(text: &str) -> Vec<Vec<String>> {
-    let starts = ["stator ", "cargo run --release -- ", "ExecStart=/usr/local/bin/stator "];
+    let starts =
+        ["stator ", "cargo run -- ", "cargo run --release -- ", "ExecStart=/usr/local/bin/stator "];
     let lines =
         text.lines().filter_map(|line| starts.iter().find_map(|start| line.strip_prefix(start)));
     lines.map(words).collect()
