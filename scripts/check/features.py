@@ -37,7 +37,7 @@ def select_features(target: str, *packages: str) -> dict[Dependency, set[str]]:
     features = {}
     # For each depth, whether the lines there are for build scripts or macros.
     for_build = {}
-    parent_for_build = {}
+    parent_for_build: dict[int, bool] = {}
     for line in run("cargo", "tree", *packages, *options, "--format={p};{f}").splitlines():
         text = line.lstrip("|`- ")
         depth = (len(line) - len(text)) // 4
