@@ -110,6 +110,7 @@ EXCLUDED = {
     "all.py": "it runs the checks",
     "boto3.sh": "CI runs it",
     "faults.sh": "CI runs it",
+    "features.py": "CI runs it",
     "lint.sh": "CI runs it",
     "no-waiting.sh": "CI runs it",
     "shapes.py": "boto3.sh runs it",
