@@ -351,7 +351,7 @@ macro_rules! with_operations {
                     permission: RestoreTableFromBackup on Backup,
                     tables: { |it| [table_of_backup(&it.backup_arn), &it.target_table_name] },
                 } {
-                    handler: backups.restore_table_from_backup(None),
+                    handler: restores.restore_table_from_backup(None),
                     messages: RestoreTableFromBackupRequest -> RestoreDescription,
                     rpc: [restore_table_from_backup], peer_id: [],
                 }
@@ -361,7 +361,7 @@ macro_rules! with_operations {
                     permission: RestoreTableToPointInTime on Table,
                     tables: { |it| [&it.source_table_name, &it.target_table_name] },
                 } {
-                    handler: backups.restore_table_to_point_in_time(None),
+                    handler: restores.restore_table_to_point_in_time(None),
                     messages: RestoreTableToPointInTimeRequest -> RestoreDescription,
                     rpc: [restore_table_to_point_in_time], peer_id: [],
                 }
@@ -371,7 +371,7 @@ macro_rules! with_operations {
                     permission: DescribeTable on Table,
                     tables: { |it| [&it.table_name] },
                 } {
-                    handler: backups.describe_restore,
+                    handler: restores.describe_restore,
                     messages: DescribeRestoreRequest -> RestoreDescription,
                     rpc: [describe_restore], peer_id: [],
                 }
@@ -381,7 +381,7 @@ macro_rules! with_operations {
                     permission: RestoreCluster on Cluster,
                     tables: { |_| NO_TABLES },
                 } {
-                    handler: backups.list_stored_tables,
+                    handler: restores.list_stored_tables,
                     messages: ListStoredTablesRequest -> ListStoredTablesResponse,
                     rpc: [list_stored_tables], peer_id: [],
                 }
@@ -392,7 +392,7 @@ macro_rules! with_operations {
                     permission: RestoreCluster on Cluster,
                     tables: { |it| [&it.target_table_name] },
                 } {
-                    handler: backups.restore_stored_table,
+                    handler: restores.restore_stored_table,
                     messages: RestoreStoredTableRequest -> RestoreDescription,
                     rpc: [restore_stored_table], peer_id: [],
                 }
@@ -402,7 +402,7 @@ macro_rules! with_operations {
                     permission: RestoreCluster on Cluster,
                     tables: { |_| NO_TABLES },
                 } {
-                    handler: backups.list_stored_clusters,
+                    handler: backup_sources.list_stored_clusters,
                     messages: ListStoredClustersRequest -> ListStoredClustersResponse,
                     rpc: [list_stored_clusters], peer_id: [],
                 }
@@ -412,7 +412,7 @@ macro_rules! with_operations {
                     permission: RestoreCluster on Cluster,
                     tables: { |_| NO_TABLES },
                 } {
-                    handler: backups.list_stored_backups,
+                    handler: backup_sources.list_stored_backups,
                     messages: ListStoredBackupsRequest -> ListBackupsResponse,
                     rpc: [list_stored_backups], peer_id: [],
                 }
@@ -422,7 +422,7 @@ macro_rules! with_operations {
                     permission: RestoreCluster on Cluster,
                     tables: { |_| NO_TABLES },
                 } {
-                    handler: backups.verify_stored_table,
+                    handler: backup_sources.verify_stored_table,
                     messages: VerifyStoredTableRequest -> VerifyBackupResponse,
                     rpc: [verify_stored_table], peer_id: [],
                 }
@@ -432,7 +432,7 @@ macro_rules! with_operations {
                     permission: DeleteStoredBackups on Cluster,
                     tables: { |_| NO_TABLES },
                 } {
-                    handler: backups.delete_stored_backups,
+                    handler: backup_sources.delete_stored_backups,
                     messages: DeleteStoredBackupsRequest -> DeleteStoredBackupsResponse,
                     rpc: [delete_stored_backups], peer_id: [],
                 }
@@ -482,7 +482,7 @@ macro_rules! with_operations {
                     permission: ExportTableToPointInTime on Table,
                     tables: { |it| [&it.table_name] },
                 } {
-                    handler: backups.export_table(None),
+                    handler: exports.export_table(None),
                     messages: ExportTableToPointInTimeRequest -> BulkJobDescription,
                     rpc: [export_table_to_point_in_time], peer_id: [],
                 }
@@ -492,7 +492,7 @@ macro_rules! with_operations {
                     permission: DescribeExport on Table,
                     tables: { |it| split_job_arn(&it.arn, "export").map(|parts| parts.0) },
                 } {
-                    handler: backups.describe_export,
+                    handler: exports.describe_export,
                     messages: DescribeExportRequest -> BulkJobDescription,
                     rpc: [describe_export], peer_id: [],
                 }
@@ -502,7 +502,7 @@ macro_rules! with_operations {
                     permission: ListExports on Table,
                     tables: { |it| it.table_name.as_ref() },
                 } {
-                    handler: backups.list_exports,
+                    handler: exports.list_exports,
                     messages: ListExportsRequest -> ListBulkJobsResponse,
                     rpc: [list_exports], peer_id: [],
                 }
@@ -512,7 +512,7 @@ macro_rules! with_operations {
                     permission: ImportTable on Table,
                     tables: { |it| [&it.table.table_name] },
                 } {
-                    handler: backups.import_table(None),
+                    handler: imports.import_table(None),
                     messages: ImportTableRequest -> BulkJobDescription,
                     rpc: [import_table], peer_id: [],
                 }
@@ -522,7 +522,7 @@ macro_rules! with_operations {
                     permission: DescribeImport on Table,
                     tables: { |it| split_job_arn(&it.arn, "import").map(|parts| parts.0) },
                 } {
-                    handler: backups.describe_import,
+                    handler: imports.describe_import,
                     messages: DescribeImportRequest -> BulkJobDescription,
                     rpc: [describe_import], peer_id: [],
                 }
@@ -532,7 +532,7 @@ macro_rules! with_operations {
                     permission: ListImports on Table,
                     tables: { |it| it.table_name.as_ref() },
                 } {
-                    handler: backups.list_imports,
+                    handler: imports.list_imports,
                     messages: ListImportsRequest -> ListBulkJobsResponse,
                     rpc: [list_imports], peer_id: [],
                 }

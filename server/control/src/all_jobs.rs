@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 #[cfg(feature = "server")]
-use crate::bulk::{Attempt, BulkJob, Stop, Work};
+use futures::future::BoxFuture;
+
+#[cfg(feature = "server")]
+use crate::bulk::{Attempt, QueueJob, Stop, Work, Worker};
 use crate::cleanup::CleanupJob;
 use crate::controller::moves::MoveJob;
 use crate::controller::records::RecordJob;
@@ -17,7 +20,7 @@ use crate::work::JobObserver;
 
 /// The tasks of the jobs, and their observers for the account of work.
 pub fn tasks(node: &NodeParts) -> (Vec<Task>, Vec<Arc<dyn JobObserver>>) {
-    let NodeParts { config, peers, service, status, resources, backups, .. } = node;
+    let NodeParts { config, peers, service, status, resources, backup_parts, .. } = node;
     let jobs = Runner {
         catalog: node.catalog.clone(),
         metrics: node.metrics.clone(),
@@ -40,18 +43,19 @@ pub fn tasks(node: &NodeParts) -> (Vec<Task>, Vec<Arc<dyn JobObserver>>) {
         jobs.task("the control of replicas", replicas()),
         jobs.task("the control of indexes", IndexJob(node.tables.clone())),
         jobs.task("the count of skipped items", SkippedItemsJob::new(service.clone())),
-        jobs.task("the control of restores", RestoreJob(backups.clone())),
-        jobs.task("the cleanup of backups", CleanupJob(backups.clone())),
+        jobs.task("the control of restores", RestoreJob(node.restores.clone())),
+        jobs.task("the cleanup of backups", CleanupJob::new(backup_parts)),
     ];
-    tasks.extend(backups.tasks(&jobs));
+    tasks.extend(backup_parts.tasks(&node.backups, &jobs));
     #[cfg(feature = "server")]
     {
-        let bulk = BulkJob::new(backups.clone(), |attempt| Box::pin(move_items(attempt)));
+        let worker = BulkWorker { exports: node.exports.clone(), imports: node.imports.clone() };
+        let bulk = QueueJob::new(node.bulk.clone(), Box::new(worker));
         tasks.push(jobs.task("the control of exports and imports", bulk));
         let failures = crate::triggers::cleanup::FailureCleanupJob(node.triggers.clone());
         tasks.push(jobs.task("the cleanup of abandoned batches", failures));
         if peers.is_some() && node.dir.is_some() {
-            let settings = crate::backups::settings::run::SettingsJob(backups.clone());
+            let settings = crate::backups::settings::run::SettingsJob::new(backup_parts);
             tasks.push(jobs.task("the backup of settings", settings));
         }
     }
@@ -72,11 +76,25 @@ pub fn tasks(node: &NodeParts) -> (Vec<Task>, Vec<Arc<dyn JobObserver>>) {
     (tasks, observers)
 }
 
+/// Passes each bulk job to its feature.
 #[cfg(feature = "server")]
-async fn move_items(attempt: &mut Attempt<'_>) -> Result<(), Stop> {
-    match attempt.record.work.clone() {
-        Work::Export(it) => attempt.guarded_export(&it).await.map_err(|stop| attempt.limit(stop)),
-        Work::Import(it) => attempt.import(&it).await,
-        Work::BulkPut(it) => attempt.load(&it).await.map_err(|stop| attempt.limit(stop)),
+struct BulkWorker {
+    exports: Arc<crate::exports::Exports>,
+    imports: Arc<crate::imports::Imports>,
+}
+
+#[cfg(feature = "server")]
+impl Worker for BulkWorker {
+    fn work<'a>(&'a self, attempt: &'a mut Attempt<'_>) -> BoxFuture<'a, Result<(), Stop>> {
+        Box::pin(async move {
+            match attempt.record.work.clone() {
+                Work::Export(it) => attempt
+                    .guarded_export(&it, &self.exports)
+                    .await
+                    .map_err(|stop| attempt.limit(stop)),
+                Work::Import(it) => attempt.import(&it, &self.imports).await,
+                Work::BulkPut(it) => attempt.load(&it).await.map_err(|stop| attempt.limit(stop)),
+            }
+        })
     }
 }

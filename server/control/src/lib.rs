@@ -33,12 +33,18 @@ pub mod cleanup;
 pub mod controller;
 mod dispatch;
 #[cfg(feature = "server")]
-mod exports;
+pub mod exports;
+#[cfg(not(feature = "server"))]
+#[path = "exports/no_server.rs"]
+pub mod exports;
 pub mod feeds;
 pub mod health;
 #[cfg(feature = "server")]
 pub mod identity;
 #[cfg(feature = "server")]
+pub mod imports;
+#[cfg(not(feature = "server"))]
+#[path = "imports/no_server.rs"]
 pub mod imports;
 pub mod indexes;
 #[cfg(feature = "server")]

@@ -21,10 +21,14 @@ use stator_server_data::telemetry::{RequestIds, SlowLog};
 use stator_server_data::throttling::Admission;
 use tokio::sync::Notify;
 
-use crate::backups::Backups;
+use crate::backups::{BackupParts, BackupSources, Backups};
+use crate::bulk::BulkJobs;
 use crate::controller::splits::SplitLeader;
+use crate::exports::Exports;
+use crate::imports::Imports;
 use crate::membership::Membership;
 use crate::regions::Regions;
+use crate::restores::Restores;
 use crate::status::StatusReader;
 use crate::tables::TableOperations;
 use crate::verify::Verify;
@@ -58,7 +62,13 @@ pub struct NodeParts {
     pub admission: Arc<Admission>,
     pub service: Arc<Service>,
     pub tables: Arc<TableOperations>,
+    pub backup_parts: BackupParts,
+    pub backup_sources: Arc<BackupSources>,
     pub backups: Arc<Backups>,
+    pub restores: Arc<Restores>,
+    pub bulk: Arc<BulkJobs>,
+    pub exports: Arc<Exports>,
+    pub imports: Arc<Imports>,
     pub triggers: crate::triggers::TriggerOperations,
     pub status: Arc<StatusReader>,
     pub membership: Arc<Membership>,

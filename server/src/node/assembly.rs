@@ -18,12 +18,16 @@ use stator_replicas::runtime::Runtime;
 use stator_replicas::snapshots::outgoing::Order;
 use stator_replicas::wiring::{BatchSizes, LoopHandles, LoopOptions, connect};
 use stator_replicas::{Replicas, Resources};
-use stator_server_control::backups::{Backups, archives};
+use stator_server_control::backups::{BackupParts, Backups, archives};
+use stator_server_control::bulk::BulkJobs;
 use stator_server_control::controller::splits::SplitLeader;
+use stator_server_control::exports::Exports;
+use stator_server_control::imports::Imports;
 use stator_server_control::membership::Membership;
 use stator_server_control::membership::own_id::NodeIdentity;
 use stator_server_control::parts::NodeParts;
 use stator_server_control::regions::Regions;
+use stator_server_control::restores::Restores;
 use stator_server_control::status::StatusReader;
 use stator_server_control::tables::TableOperations;
 use stator_server_control::triggers::TriggerOperations;
@@ -187,13 +191,14 @@ pub(super) fn assemble_node(
     let OpenStorage { config, time, incarnation, metrics, stores, dir, .. } = storage;
     let Replication { state, peers, resources, handles, threads, flusher, .. } = replication;
     let tables = table_operations(&membership, listens);
-    let backups =
-        Backups::new(storage.backup_store, storage.source_stores, time.clone(), tables.clone());
+    let backup_parts =
+        BackupParts::new(storage.backup_store, storage.source_stores, time.clone(), tables.clone());
+    let bulk = BulkJobs::new(&backup_parts);
     let inner = Arc::new(NodeParts {
         #[cfg(not(feature = "server"))]
         access: stator_server_data::identity::NoAccessControl,
         #[cfg(feature = "server")]
-        access: AccessControl::new(&membership, backups.clone(), storage.audit),
+        access: AccessControl::new(&membership, &backup_parts, storage.audit),
         #[cfg(feature = "server")]
         file_keys: FileKeys::new(&config),
         #[cfg(feature = "server")]
@@ -207,6 +212,11 @@ pub(super) fn assemble_node(
             peers.clone(),
         ),
         triggers: TriggerOperations::new(tables.clone(), &membership),
+        backup_sources: backup_parts.sources.clone(),
+        backups: Backups::new(&backup_parts),
+        restores: Restores::new(&backup_parts),
+        exports: Exports::new(&backup_parts, bulk.clone()),
+        imports: Imports::new(&backup_parts, bulk.clone()),
         request_ids: RequestIds::new(incarnation, random()),
         slow_log: SlowLog::new(identity.own.0, config.slow_request),
         snapshots: ReceivedSnapshots::new(resources.snapshots.clone(), resources.replicas.clone()),
@@ -226,7 +236,8 @@ pub(super) fn assemble_node(
         metrics,
         peers,
         tables,
-        backups,
+        backup_parts,
+        bulk,
         membership,
         resources,
         dir,

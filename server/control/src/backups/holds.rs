@@ -11,7 +11,7 @@ use stator_model::{Error, ErrorKind, Result};
 use stator_server_data::context::CallContext;
 use stator_server_data::formats::WITH_TABLE_SETTINGS;
 
-use super::Backups;
+use super::catalog::BackupCatalog;
 use super::record::BackupRecord;
 
 /// A hold outlasts its request by this, for a late write and for clocks that differ.
@@ -24,7 +24,7 @@ impl BackupRecord {
     }
 }
 
-impl Backups {
+impl BackupCatalog {
     /// Runs `start`, which creates the table of a restore, while the backup cannot be removed.
     pub(crate) async fn holding<T>(
         &self,
@@ -32,7 +32,7 @@ impl Backups {
         cx: &CallContext,
         start: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        if self.tables.catalog.written_format() < WITH_TABLE_SETTINGS {
+        if self.written_format() < WITH_TABLE_SETTINGS {
             return start.await;
         }
         let (now_ms, left) = (self.clock.wall_ms(), cx.left(self.clock.monotonic_ns()));

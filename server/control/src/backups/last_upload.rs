@@ -29,7 +29,7 @@ impl Backups {
     /// answered before.
     pub fn upload_last_changes(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            if self.store.is_none() {
+            if self.store.own.is_none() {
                 return;
             }
             let upload = async {
@@ -38,8 +38,8 @@ impl Backups {
             };
             let settings = async {
                 if self.service.leads_catalog() {
-                    until(self.quorum_lost(), self.tables.await_table_upload(&self.context()))
-                        .await;
+                    let cx = self.catalog.context();
+                    until(self.quorum_lost(), self.tables.await_table_upload(&cx)).await;
                 }
             };
             if join(timeout(UPLOAD_TIMEOUT, upload), settings).await.0 != Ok(true) {

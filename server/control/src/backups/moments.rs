@@ -1,20 +1,26 @@
-//! Chooses the objects that contain a moment, once the partitions have uploaded it.
+//! Finds the moments that an archive has, and chooses the objects of one once the partitions have
+//! uploaded it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use stator_backup::names::{ALL_HASHES, covers};
 use stator_backup::{Error as StoreError, Layout, Part, common_end_ms};
+use stator_catalog::archives::{ArchiveSetting, Recovery};
 use stator_catalog::records::TableRecord;
 use stator_model::Result;
 use stator_model::schema::TableStatus;
-use stator_replicas::archive::ArchiveEvent;
 use stator_server_data::advice::counted;
 use stator_server_data::catalog::table::Table;
+use stator_server_data::clock::Clock;
 use stator_server_data::context::CallContext;
+use stator_server_data::serve::Service;
 
+use super::access::StoreAccess;
+use super::record::partition_count;
 use super::store::BackupStore;
-use super::{Backups, store_error};
-use crate::status::backups::Progress;
+use crate::status::StatusReader;
+use crate::status::backups::{Progress, Window, period_start_ms};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -27,7 +33,15 @@ pub(crate) enum MomentObjects {
     Lost(String),
 }
 
-impl Backups {
+/// Asks the partitions and the store about the moments of archives.
+pub(crate) struct Moments {
+    pub(super) store: Arc<StoreAccess>,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) status: Arc<StatusReader>,
+    pub(super) service: Arc<Service>,
+}
+
+impl Moments {
     /// Chooses the objects for the moments from the first to the last one. The archive is given by
     /// the name of its table, its folder, and the number of its partitions.
     pub(crate) async fn choose_objects(
@@ -49,13 +63,13 @@ impl Backups {
         if is_uploading == Ok(true) {
             return Ok(MomentObjects::Pending(problem));
         }
-        let store = self.store()?;
+        let store = self.store.get()?;
         let planned = match whole_layout(store, archive, partitions).await {
             Ok(layout) => layout.plan(store, ALL_HASHES, [first_ms, last_ms]).await,
             Err(error) => Err(error),
         };
         match planned {
-            Err(error) if error.is_temporary() => Err(self.store_failed(error)),
+            Err(error) if error.is_temporary() => Err(self.store.failed(error)),
             // A partition that does not answer has uploaded the moment before, or will do so later.
             Err(_) if is_uploading.is_err() => Ok(MomentObjects::Pending(problem)),
             Err(error) => Ok(MomentObjects::Lost(error.to_string())),
@@ -63,10 +77,27 @@ impl Backups {
         }
     }
 
-    /// Counts a failure of the store.
-    pub(crate) fn store_failed(&self, error: StoreError) -> stator_model::Error {
-        self.metrics.backups.record(ArchiveEvent::StoreFailed);
-        store_error(error)
+    /// Asks the partitions of a table with recovery what they have uploaded. If one does not say,
+    /// it asks the store.
+    pub(crate) async fn pitr_of(
+        &self,
+        table: &TableRecord,
+        cx: &CallContext,
+    ) -> Result<Option<(Recovery, Window, Progress)>> {
+        let Some(ArchiveSetting { folder, recovery: Some(recovery), .. }) = &table.settings.archive
+        else {
+            return Ok(None);
+        };
+        let progress = self.status.progress_of(table).await;
+        let from_ms = period_start_ms(recovery.days, self.clock.wall_ms()).max(recovery.since_ms);
+        let mut window = progress.window(from_ms);
+        let has_begun = table.settings.taken_up >= table.settings.archive_version;
+        if has_begun && progress.archives().any(|archive| archive.is_none()) {
+            let stored = stored_latest_ms(self.store.get()?, folder, partition_count(table));
+            window.latest_ms =
+                self.store.in_time(cx, stored).await?.unwrap_or(0).max(window.earliest_ms);
+        }
+        Ok(Some((*recovery, window, progress)))
     }
 
     /// Whether a partition has yet to upload a moment. It is asked to do so now.

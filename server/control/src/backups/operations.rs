@@ -11,30 +11,21 @@ use stator_catalog::records::TableRecord;
 use stator_machine::random;
 use stator_model::api::{
     BackupDescription, CreateBackup, DeleteBackup, DescribeBackup, ListBackups, ListBackupsAnswer,
-    split_backup_arn,
 };
-use stator_model::error::{Applied, ErrorCode};
+use stator_model::error::Applied;
 use stator_model::limits::{BACKUPS_IN_PROGRESS_MAX, BACKUPS_MAX};
 use stator_model::{Error, ErrorKind, Result};
 use stator_server_data::catalog::table::Table;
 use stator_server_data::context::CallContext;
 use stator_server_data::errors::unavailable;
 
+use super::archive::definition_of;
+use super::catalog::in_use;
 use super::record::{BackupRecord, BackupState, Stored};
 use super::{Backups, SMALL_ITEMS_MAX, show_time};
-use crate::jobs::records::restore::RestoreRecord;
 
 /// The most backups in a page.
 const PAGE_MAX: u32 = 100;
-
-pub(crate) fn in_use(text: String) -> Error {
-    Error::new(ErrorKind::ResourceInUse, text).with_code(ErrorCode::BackupInUse)
-}
-
-fn key_in(arn: &str) -> String {
-    let (table_name, id) = split_backup_arn(arn).unwrap_or_default();
-    BackupRecord::key_of(table_name, id)
-}
 
 /// A backup after an operation.
 pub struct BackupAnswer {
@@ -77,7 +68,7 @@ impl Backups {
             // The numbers 0 and 1 mark last and scheduled backups.
             let id = format!("{created_ms:014}-{:08x}", (random() as u32).max(2));
             let too_many = |text: String| Error::new(ErrorKind::LimitExceeded, text);
-            if self.find((None, BACKUPS_MAX), |_: &BackupRecord| true, cx).await?.len()
+            if self.catalog.find((None, BACKUPS_MAX), |_: &BackupRecord| true, cx).await?.len()
                 >= BACKUPS_MAX
             {
                 return Err(too_many(format!(
@@ -97,10 +88,10 @@ impl Backups {
             let name = request.backup_name.clone();
             let backup =
                 BackupRecord { name, created_ms, ..self.begin_backup(record, id, cx).await? };
-            self.write(&Stored(backup.clone(), 0), cx).await?;
+            self.catalog.write(&Stored(backup.clone(), 0), cx).await?;
             let latest = self.await_small_backup(backup.clone(), cx).await;
             Ok(BackupAnswer {
-                description: latest.describe(self.shares_disk().await),
+                description: latest.describe(self.store.shares_disk().await),
                 record: backup,
             })
         })
@@ -119,7 +110,7 @@ impl Backups {
             ));
         }
         if let Some(archive) = &record.settings.archive {
-            self.await_checks(&archive.folder, cx).await;
+            self.checks.await_checks(&archive.folder, cx).await;
         }
         let table = Arc::new(Table::new(record));
         let moment_ms = self.service.fix_moment(&table, cx).await;
@@ -128,7 +119,7 @@ impl Backups {
     }
 
     /// The record of a backup that is about to be created, without its name.
-    pub(crate) async fn new_backup(
+    pub(super) async fn new_backup(
         &self,
         table: &TableRecord,
         id: String,
@@ -148,7 +139,7 @@ impl Backups {
                 .as_ref()
                 .map(|it| it.folder.clone())
                 .unwrap_or_default(),
-            table: self.definition_of(table),
+            table: definition_of(table, &self.tables),
             item_count,
             size_bytes,
             state: BackupState::Creating,
@@ -163,18 +154,10 @@ impl Backups {
         }
         let arn = backup.arn();
         let has_ended = || async {
-            let Stored(current, _) = self.backup(&arn, cx).await.ok()?;
+            let Stored(current, _) = self.catalog.backup(&arn, cx).await.ok()?;
             (current.state != BackupState::Creating).then_some(current)
         };
         self.service.poll_catalog(self.service.hold_limit(cx), has_ended).await.unwrap_or(backup)
-    }
-
-    pub(crate) async fn backup(&self, arn: &str, cx: &CallContext) -> Result<Stored<BackupRecord>> {
-        let backup = self.read::<BackupRecord>(&key_in(arn), cx).await?;
-        backup.filter(|backup| backup.0.state != BackupState::Deleted).ok_or_else(|| {
-            Error::new(ErrorKind::ResourceNotFound, format!("Backup not found: {arn}"))
-                .with_code(ErrorCode::BackupNotFound)
-        })
     }
 
     /// Looks for the backup's manifest first, so that the answer shows its loss.
@@ -184,27 +167,11 @@ impl Backups {
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Result<BackupAnswer>> {
         Box::pin(async move {
-            let Stored(mut record, _) = self.backup(&request.backup_arn, cx).await?;
-            self.check_manifests(std::slice::from_mut(&mut record), cx).await;
-            Ok(BackupAnswer { description: record.describe(self.shares_disk().await), record })
+            let Stored(mut record, _) = self.catalog.backup(&request.backup_arn, cx).await?;
+            self.checks.check_manifests(std::slice::from_mut(&mut record), cx).await;
+            let description = record.describe(self.store.shares_disk().await);
+            Ok(BackupAnswer { record, description })
         })
-    }
-
-    /// A backup that can be read. A damaged one may have been repaired, or have intact partitions.
-    pub(crate) async fn available_backup(
-        &self,
-        arn: &str,
-        cx: &CallContext,
-    ) -> Result<BackupRecord> {
-        let Stored(backup, _) = self.backup(arn, cx).await?;
-        match &backup.state {
-            BackupState::Available | BackupState::Damaged(_) => Ok(backup),
-            BackupState::Failed(why) => {
-                let error = Error::validation(format!("The backup has failed: {why}"));
-                Err(error.with_code(ErrorCode::BackupDamaged))
-            }
-            _ => Err(in_use(format!("Backup is being created: {arn}"))),
-        }
     }
 
     pub fn list_backups<'a>(
@@ -223,13 +190,13 @@ impl Backups {
                         .is_system
                         .is_none_or(|is_system| is_system == backup.expires_ms.is_some())
             };
-            let after = request.exclusive_start_backup_arn.as_deref().map(key_in);
-            let found = self.find((after, limit + 1), is_wanted, cx).await?;
+            let after = request.exclusive_start_backup_arn.as_deref().map(BackupRecord::key_in);
+            let found = self.catalog.find((after, limit + 1), is_wanted, cx).await?;
             let last_arn = found.get(limit).map(|_| found[limit - 1].0.arn());
             let mut records: Vec<_> =
                 found.into_iter().take(limit).map(|Stored(backup, _)| backup).collect();
-            self.check_manifests(&mut records, cx).await;
-            Ok(BackupPage { records, last_arn, shares_disk: self.shares_disk().await })
+            self.checks.check_manifests(&mut records, cx).await;
+            Ok(BackupPage { records, last_arn, shares_disk: self.store.shares_disk().await })
         })
     }
 
@@ -242,7 +209,7 @@ impl Backups {
         Box::pin(async move {
             let arn = &request.backup_arn;
             loop {
-                let Stored(backup, revision) = self.backup(arn, cx).await?;
+                let Stored(backup, revision) = self.catalog.backup(arn, cx).await?;
                 let is_damaged = matches!(backup.state, BackupState::Damaged(_));
                 if let Some(expires_ms) = backup
                     .expires_ms
@@ -254,48 +221,22 @@ impl Backups {
                         show_time(expires_ms)
                     )));
                 }
-                if self.restores(cx).await?.iter().any(|job| job.backup_arn == Some(backup.arn())) {
+                let running = self.catalog.running_restores(cx).await?;
+                if running.iter().any(|job| job.backup_arn == Some(backup.arn())) {
                     return Err(in_use(format!("Backup is being used to restore table: {arn}")));
                 }
                 let deleted =
                     Stored(BackupRecord { state: BackupState::Deleted, ..backup }, revision);
-                if self.write(&deleted, cx).await? {
+                if self.catalog.write(&deleted, cx).await? {
                     self.service.records(cx).delete_failure(&deleted.0.arn()).await?;
                     if is_damaged {
-                        self.request_survey(&deleted.0.archive, |_| {}, cx).await?;
-                        self.await_checks(&deleted.0.archive, cx).await;
+                        self.checks.request_survey(&deleted.0.archive, |_| {}, cx).await?;
+                        self.checks.await_checks(&deleted.0.archive, cx).await;
                     }
-                    let description = deleted.0.describe(self.shares_disk().await);
+                    let description = deleted.0.describe(self.store.shares_disk().await);
                     return Ok(BackupAnswer { record: deleted.0, description });
                 }
             }
         })
-    }
-
-    /// Records that a backup will never be complete. Returns false if its record has changed.
-    pub(crate) async fn fail_backup(
-        &self,
-        Stored(backup, revision): Stored<BackupRecord>,
-        why: String,
-        cx: &CallContext,
-    ) -> Result<bool> {
-        let text = format!(
-            "the backup {} of the table {} has failed: {why}",
-            backup.name, backup.table.name
-        );
-        let failed = Stored(BackupRecord { state: BackupState::Failed(why), ..backup }, revision);
-        let is_written = self.write(&failed, cx).await?;
-        if is_written {
-            self.metrics.backups.backups[1].inc();
-            self.report(&failed.0.arn(), text, cx).await?;
-        }
-        Ok(is_written)
-    }
-
-    /// The running restores.
-    pub(crate) async fn restores(&self, cx: &CallContext) -> Result<Vec<RestoreRecord>> {
-        self.service
-            .read_tables(cx, |tables| tables.all().filter_map(|it| RestoreRecord::of(it)).collect())
-            .await
     }
 }

@@ -11,20 +11,13 @@ use stator_model::api::{
 use stator_model::error::ErrorCode;
 use stator_model::limits::RECOVERY_DAYS_MAX;
 use stator_model::schema::TableStatus;
-use stator_model::{Error, ErrorKind, Result};
+use stator_model::{Error, Result};
 use stator_replicas::upkeep::UpkeepService as _;
 use stator_server_data::context::CallContext;
 
-use super::Backups;
-use super::moments::stored_latest_ms;
-use super::record::partition_count;
 use super::space::pitr_failure_id;
-use crate::status::backups::{Progress, Window, period_start_ms};
-
-pub fn table_not_found(name: &str) -> Error {
-    Error::new(ErrorKind::ResourceNotFound, format!("Table not found: {name}"))
-        .with_code(ErrorCode::TableNotFound)
-}
+use super::{Backups, table_not_found};
+use crate::status::backups::period_start_ms;
 
 pub(crate) fn pitr_not_enabled(name: &str) -> Error {
     Error::validation(format!("Point in time recovery is not enabled for table '{name}'"))
@@ -66,7 +59,7 @@ impl Backups {
     /// Disables recovery. For a table that is being deleted, it also gives up the backups in
     /// progress, so that the deletion needs no store.
     async fn disable_pitr(&self, name: &str, cx: &CallContext) -> Result<TableRecord> {
-        self.open_table(name, cx).await?;
+        self.catalog.open_table(name, cx).await?;
         let disable = |table: &TableRecord| {
             let mut table = table.clone();
             if let Some(archive) = &mut table.settings.archive {
@@ -106,39 +99,17 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<ContinuousBackupsAnswer> {
         let mut answer = ContinuousBackupsAnswer::default();
-        if let Some((recovery, window, progress)) = self.pitr_of(table, cx).await?
+        if let Some((recovery, window, progress)) = self.moments.pitr_of(table, cx).await?
             && let Some(archive) = &table.settings.archive
         {
-            let lost = self.damage_of(&archive.folder, cx).await?.moments;
+            let lost = self.checks.damage_of(&archive.folder, cx).await?.moments;
             let window = lost.map_or(window, |lost| window.without(&lost));
             (answer.recovery_days, answer.problem) = (Some(recovery.days), progress.problem);
             (answer.earliest_ms, answer.latest_ms) = (window.earliest_ms, window.latest_ms);
             (answer.gap_from_ms, answer.gap_to_ms) = window.gap.unzip();
-            answer.shares_disk = self.shares_disk().await;
+            answer.shares_disk = self.store.shares_disk().await;
         }
         Ok(answer)
-    }
-
-    /// Asks the partitions of a table with recovery what they have uploaded. If one does not say,
-    /// it asks the store.
-    pub(crate) async fn pitr_of(
-        &self,
-        table: &TableRecord,
-        cx: &CallContext,
-    ) -> Result<Option<(Recovery, Window, Progress)>> {
-        let Some(ArchiveSetting { folder, recovery: Some(recovery), .. }) = &table.settings.archive
-        else {
-            return Ok(None);
-        };
-        let progress = self.status.progress_of(table).await;
-        let from_ms = period_start_ms(recovery.days, self.clock.wall_ms()).max(recovery.since_ms);
-        let mut window = progress.window(from_ms);
-        let has_begun = table.settings.taken_up >= table.settings.archive_version;
-        if has_begun && progress.archives().any(|archive| archive.is_none()) {
-            let stored = stored_latest_ms(self.store()?, folder, partition_count(table));
-            window.latest_ms = self.in_time(cx, stored).await?.unwrap_or(0).max(window.earliest_ms);
-        }
-        Ok(Some((*recovery, window, progress)))
     }
 }
 

@@ -5,20 +5,15 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use stator_catalog::archives::Document;
-use stator_catalog::records::{TableRecord, record_key};
+use stator_catalog::records::TableRecord;
 use stator_catalog::saved::{self, RecordKind};
 use stator_catalog::schedules::ScheduleMark;
-use stator_model::api::{BackupDescription, backup_arn};
+use stator_model::api::{BackupDescription, backup_arn, split_backup_arn};
 use stator_model::{Error, Result};
 use stator_proto::json::{item_from_dynamodb_json, item_to_dynamodb_json};
-use stator_server_data::context::CallContext;
 
-use super::Backups;
 use crate::jobs::records::bulk::BulkRecord;
 use crate::status::backups::{Window, period_start_ms};
-
-/// How many records are listed at once.
-const PAGE: usize = 200;
 
 /// The id of a table in DynamoDB's form.
 pub fn table_uuid(table_id: u32) -> String {
@@ -128,6 +123,12 @@ impl BackupRecord {
         format!("{id}/{table_name}")
     }
 
+    /// The key of the backup with this ARN.
+    pub(super) fn key_in(arn: &str) -> String {
+        let (table_name, id) = split_backup_arn(arn).unwrap_or_default();
+        Self::key_of(table_name, id)
+    }
+
     /// When the backup with this id was requested.
     pub(crate) fn created_ms_of(id: &str) -> Option<u64> {
         id.split('-').next()?.parse().ok()
@@ -194,12 +195,12 @@ impl Record for BulkRecord {
 pub struct Stored<T>(pub T, pub u64);
 
 impl<T: Record> Stored<T> {
-    fn from_item(item: &stator_model::Item) -> Result<Self> {
+    pub(super) fn from_item(item: &stator_model::Item) -> Result<Self> {
         let Document { json, revision, .. } = Document::from_item(T::KIND, item)?;
         Ok(Self(serde_json::from_str(&json).map_err(invalid_json)?, revision))
     }
 
-    fn document(&self) -> Result<Document> {
+    pub(super) fn document(&self) -> Result<Document> {
         const { assert!(RecordKind::named(T::KIND).is_some(), "add this kind to `RecordKind`") };
         let json = serde_json::to_string(&self.0).map_err(invalid_json)?;
         Ok(Document { kind: T::KIND, id: self.0.key(), revision: self.1, json })
@@ -209,53 +210,4 @@ impl<T: Record> Stored<T> {
 #[expect(clippy::needless_pass_by_value, reason = "map_err passes it by value")]
 pub(crate) fn invalid_json(error: serde_json::Error) -> Error {
     Error::internal(format!("a record of a backup is invalid: {error}"))
-}
-
-impl Backups {
-    /// The definition for a new record of a backup or an archive.
-    pub(super) fn definition_of(&self, table: &TableRecord) -> Definition {
-        let has_saved_settings = self.tables.uploads_table_settings();
-        Definition { has_saved_settings, ..Definition::of(table) }
-    }
-
-    pub async fn read<T: Record>(&self, key: &str, cx: &CallContext) -> Result<Option<Stored<T>>> {
-        let item = self.service.records(cx).get(record_key(T::KIND, key)).await?;
-        item.as_ref().map(Stored::from_item).transpose()
-    }
-
-    /// Reads the records after a key, until `limit` of them are wanted.
-    pub async fn find<T: Record>(
-        &self,
-        (mut after, limit): (Option<String>, usize),
-        is_wanted: impl Fn(&T) -> bool,
-        cx: &CallContext,
-    ) -> Result<Vec<Stored<T>>> {
-        let mut found = Vec::new();
-        loop {
-            let page = self.service.records(cx).list(T::KIND, after.as_deref(), Some(PAGE)).await?;
-            for item in &page {
-                let record = Stored::<T>::from_item(item)?;
-                after = Some(record.0.key());
-                found.extend(is_wanted(&record.0).then_some(record));
-            }
-            if page.len() < PAGE || found.len() >= limit {
-                found.truncate(limit);
-                return Ok(found);
-            }
-        }
-    }
-
-    pub async fn all<T: Record>(&self, cx: &CallContext) -> Result<Vec<Stored<T>>> {
-        self.find((None, usize::MAX), |_| true, cx).await
-    }
-
-    /// Stores a record. Returns false if it has changed since it was read.
-    pub async fn write<T: Record>(&self, record: &Stored<T>, cx: &CallContext) -> Result<bool> {
-        self.service.records(cx).store_document(&record.document()?).await
-    }
-
-    /// Deletes a record. Returns false if it has changed since it was read.
-    pub async fn remove<T: Record>(&self, record: &Stored<T>, cx: &CallContext) -> Result<bool> {
-        self.service.records(cx).delete_document(&record.document()?).await
-    }
 }

@@ -17,6 +17,7 @@ use stator_server_data::context::CallContext;
 
 use self::completion::RunningChecks;
 use super::Backups;
+use super::archive::definition_of;
 use super::plan::{self, ArchiveStep, LAST};
 use super::record::{ArchiveRecord, BackupRecord, Stored};
 use crate::jobs::{self, CATALOG_TIMEOUT, Job};
@@ -62,7 +63,7 @@ impl Job for BackupJob {
             ArchiveStep::Continue => run.continue_archive(&archive).await,
         };
         if result.as_ref().is_err_and(|it| it.code() == Some(ErrorCode::BackupStoreUnavailable))
-            && let Some(why) = self.0.object_refusal()
+            && let Some(why) = self.0.store.object_refusal()
         {
             run.fail_without_space(&archive, &why).await?;
         }
@@ -111,9 +112,10 @@ impl ArchiveRun<'_> {
             match self.describe(&self.record_archive(archive, None).await?).await {
                 Err(lost) if lost.code() == Some(ErrorCode::BackupDamaged) => {
                     let cx = self.context();
-                    if !self.backups.damage_of(&archive.folder, &cx).await?.needs_survey {
+                    if !self.backups.checks.damage_of(&archive.folder, &cx).await?.needs_survey {
                         let why = || Some(lost.message().to_owned());
                         self.backups
+                            .checks
                             .request_survey(&archive.folder, |it| it.read_error = why(), &cx)
                             .await?;
                     }
@@ -132,7 +134,7 @@ impl ArchiveRun<'_> {
             // Backups take turns. One without a record may have lost its request, so none waits
             // for it.
             let key = BackupRecord::key_of(&self.table.name, id);
-            if self.backups.read::<BackupRecord>(&key, &self.context()).await?.is_some() {
+            if self.backups.catalog.read::<BackupRecord>(&key, &self.context()).await?.is_some() {
                 break;
             }
         }
@@ -152,29 +154,32 @@ impl ArchiveRun<'_> {
         let recovery = archive.recovery.map(|Recovery { days, since_ms }| (days, since_ms));
         let new = ArchiveRecord {
             folder: archive.folder.clone(),
-            table: self.backups.definition_of(self.table),
+            table: definition_of(self.table, &self.backups.tables),
             recovery,
             ended_ms,
         };
-        let revision = match self.backups.read::<ArchiveRecord>(&archive.folder, &cx).await? {
-            Some(Stored(known, _)) if known == new || known.ended_ms.is_some() => return Ok(known),
-            known => known.map_or(0, |Stored(_, revision)| revision),
-        };
+        let revision =
+            match self.backups.catalog.read::<ArchiveRecord>(&archive.folder, &cx).await? {
+                Some(Stored(known, _)) if known == new || known.ended_ms.is_some() => {
+                    return Ok(known);
+                }
+                known => known.map_or(0, |Stored(_, revision)| revision),
+            };
         let new = Stored(new, revision);
-        let is_written = self.backups.write(&new, &cx).await?;
+        let is_written = self.backups.catalog.write(&new, &cx).await?;
         is_written.then_some(new.0).ok_or_else(|| Error::internal("another controller is running"))
     }
 
     /// Copies the record of an archive to the store. A description that has vanished stays missing
     /// until a survey has judged the loss.
     async fn describe(&self, archive: &ArchiveRecord) -> Result<()> {
-        let (store, name) = (self.backups.store()?, names::description(&archive.folder));
+        let (store, name) = (self.backups.store.get()?, names::description(&archive.folder));
         let put = async {
             store.get(&name, 0..1).await?;
             self.backups.checks.knows_store.store(true, Relaxed);
             document::put(store, &name, archive).await
         };
-        put.await.map_err(|error| self.backups.store_failed(error))
+        put.await.map_err(|error| self.backups.store.failed(error))
     }
 
     /// Replaces the recovery of a table that is being deleted by a backup of its last moment.
@@ -189,7 +194,7 @@ impl ArchiveRun<'_> {
             expires_ms: Some(moment_ms + u64::from(RECOVERY_DAYS_MAX) * DAY_MS),
             ..self.backups.new_backup(self.table, id.clone(), moment_ms).await
         };
-        self.backups.write(&Stored(backup, 0), &self.context()).await?;
+        self.backups.catalog.write(&Stored(backup, 0), &self.context()).await?;
         let backups = archive.backups.iter().cloned().chain([id]).collect();
         let archive = ArchiveSetting { recovery: None, backups, ..archive.clone() };
         self.set(Some(archive)).await

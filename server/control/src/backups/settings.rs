@@ -18,8 +18,8 @@ use stator_model::api::RecordedTable;
 use stator_tls::ClusterSecret;
 
 use self::tables::SavedTable;
-use super::Backups;
 use super::record::Record;
+use super::sources::BackupSources;
 use crate::jobs::records::settings_upload::SettingsUpload;
 
 /// The state of a cluster besides the contents of its tables.
@@ -147,7 +147,7 @@ impl Record for SettingsUpload {
     }
 }
 
-impl Backups {
+impl BackupSources {
     /// Reads the settings of a cluster. Also returns whether this cluster's secret has signed them.
     ///
     /// # Errors

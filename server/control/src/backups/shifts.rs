@@ -1,16 +1,27 @@
 //! Remembers the jumps of the clocks, and warns of the moments that they have shifted.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use stator_backup::{Error as StoreError, Locator, document, names};
 use stator_model::Result;
+use stator_replicas::archive::Archives;
+use stator_server_data::clock::Clock;
+use stator_server_data::clock::cluster::ClusterClock;
 use stator_server_data::clock::jumps::{JUMPS_KIND, ShiftedPeriods};
 use stator_server_data::context::CallContext;
+use tokio::time::Instant;
 
-use super::Backups;
+use super::access::StoreAccess;
+use super::catalog::BackupCatalog;
 use super::record::{ArchiveRecord, Record, Stored};
 use crate::jobs::records::restore::RestoreRecord;
+use crate::jobs::{self, Job};
 
 /// A node that was paused sends old times for a moment, which looks like a jump.
 const JUMP_MIN_MS: u64 = 2000;
+/// How often the record is checked without a pending jump.
+const RECHECK_AFTER: Duration = Duration::from_secs(3600);
 
 impl Record for ShiftedPeriods {
     const KIND: &'static str = JUMPS_KIND;
@@ -24,14 +35,24 @@ fn name_in(cluster: &str) -> String {
     format!("{cluster}/{JUMPS_KIND}.json")
 }
 
-impl Backups {
+/// Knows the periods in which the clocks were wrong.
+pub(crate) struct Shifts {
+    pub(super) catalog: Arc<BackupCatalog>,
+    pub(super) store: Arc<StoreAccess>,
+    pub(super) archives: Arc<Archives>,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) time: Arc<ClusterClock>,
+}
+
+impl Shifts {
     async fn shifted_periods(&self, cx: &CallContext) -> Result<Stored<ShiftedPeriods>> {
-        Ok(self.read(JUMPS_KIND, cx).await?.unwrap_or_else(|| Stored(Default::default(), 0)))
+        let stored = self.catalog.read(JUMPS_KIND, cx).await?;
+        Ok(stored.unwrap_or_else(|| Stored(Default::default(), 0)))
     }
 
     /// Brings the record up to date, and its copy in the store unless that has the revision
     /// `copied`. Returns whether both are.
-    pub(crate) async fn record_jumps(&self, copied: &mut u64, cx: &CallContext) -> Result<bool> {
+    async fn record_jumps(&self, copied: &mut u64, cx: &CallContext) -> Result<bool> {
         let (pending, Some(now_ms)) = (self.time.jump(), self.clock.agreed_ms()) else {
             return Ok(false);
         };
@@ -40,17 +61,17 @@ impl Backups {
         new.update(pending, now_ms);
         if new != known {
             let has_archives =
-                !self.find::<ArchiveRecord>((None, 1), |_| true, cx).await?.is_empty();
+                !self.catalog.find::<ArchiveRecord>((None, 1), |_| true, cx).await?.is_empty();
             if pending.is_none_or(|it| has_archives && it.lasted_ms >= JUMP_MIN_MS)
-                && self.records_checks().await
+                && self.catalog.records_checks().await
             {
-                self.write(&Stored(new, revision), cx).await?;
+                self.catalog.write(&Stored(new, revision), cx).await?;
             }
             return Ok(false);
         }
         if revision != *copied {
-            let name = name_in(&self.cluster_folder(cx).await?);
-            self.in_time(cx, document::put(self.store()?, &name, &known)).await?;
+            let name = name_in(&self.catalog.cluster_folder(cx).await?);
+            self.store.in_time(cx, document::put(self.store.get()?, &name, &known)).await?;
             *copied = revision;
         }
         Ok(true)
@@ -78,17 +99,17 @@ impl Backups {
             return Ok(None);
         }
         let cluster = names::cluster(names::cluster_id(&job.archive));
-        if cluster == self.cluster_folder(cx).await? {
+        if cluster == self.catalog.cluster_folder(cx).await? {
             return self.own_shift(job.moment_ms, cx).await;
         }
-        let archives = &self.status.archives;
+        let archives = &self.archives;
         let store = match locator.and_then(|it| Locator::parse(it).store) {
             Some(id) => archives.restore_stores.get(&id),
             None => archives.store.as_ref().ok(),
         };
         let (Some(store), name) = (store, name_in(&cluster)) else { return Ok(None) };
         let read = async { Ok(document::get::<ShiftedPeriods>(&**store, &name).await) };
-        Ok(match self.in_time_at(&name, cx, read).await? {
+        Ok(match self.store.in_time_at(&name, cx, read).await? {
             Ok(known) => known.around(job.moment_ms).map(ToString::to_string),
             Err(StoreError::Missing(_)) => None,
             Err(error) => Some(format!("the jumps of the clocks are unknown: {error}")),
@@ -98,7 +119,44 @@ impl Backups {
     /// Makes `stator status` show that a job reads a shifted moment, because DynamoDB's answers have
     /// no place for a warning.
     pub(crate) async fn report_shift(&self, job: &str, why: &str, cx: &CallContext) -> Result<()> {
-        self.report(&format!("shift/{job}"), format!("{job} may show another moment: {why}"), cx)
+        self.catalog
+            .report(&format!("shift/{job}"), format!("{job} may show another moment: {why}"), cx)
             .await
+    }
+}
+
+/// Keeps the record of the clocks' jumps.
+pub(super) struct JumpJob(pub(super) Arc<Shifts>);
+
+#[derive(Default)]
+pub(super) struct JumpMemory {
+    /// The revision that the store has.
+    copied: u64,
+    /// When the record was up to date, without a pending jump.
+    settled: Option<Instant>,
+}
+
+impl Job for JumpJob {
+    type Record = ();
+    type Memory = JumpMemory;
+    const INTERVAL: Duration = Duration::from_secs(1);
+
+    async fn list(&self) -> Result<Vec<(String, ())>> {
+        Ok(jobs::whole_cluster())
+    }
+
+    async fn step(&self, (): (), JumpMemory { copied, settled }: &mut JumpMemory) -> Result<bool> {
+        let (shifts, is_pending) = (&self.0, self.0.time.jump().is_some());
+        if is_pending || settled.is_none_or(|at| at.elapsed() >= RECHECK_AFTER) {
+            // An error is not reported, because a node may have no store for the copy.
+            let recorded = shifts.record_jumps(copied, &shifts.catalog.context()).await;
+            *settled = (recorded == Ok(true) && !is_pending).then(Instant::now);
+        }
+        Ok(false)
+    }
+
+    /// A pending jump has a warning until it is accepted.
+    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
     }
 }

@@ -9,21 +9,22 @@ use std::time::Duration;
 
 use stator_backup::{Error as StoreError, Store as _, StoreId, names};
 use stator_model::api::{ListStoredClusters, ListStoredClustersAnswer, StoredCluster};
-use stator_model::{Error, ErrorKind, Result};
+use stator_model::{Error, Result};
 use stator_server_data::config::{ConfigError, NodeConfig};
 use stator_server_data::context::CallContext;
-use stator_server_data::formats::WITH_CHECKED_BACKUPS;
+use stator_server_data::metrics::Metrics;
+use stator_server_data::serve::Service;
 use tokio::time::Instant;
 
-use super::Backups;
+use super::access::StoreAccess;
+use super::catalog::BackupCatalog;
 use super::store::BackupStore;
+use crate::status::StatusReader;
 
 /// A call that pages begins no further element after this time.
 pub(crate) const PAGE_TIME: Duration = Duration::from_secs(1);
 /// A page of clusters ends after it has so many tables.
 const PAGE_TABLES: usize = 1000;
-/// A new cluster raises its format within about two seconds.
-const FORMAT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A store that restores may read.
 #[derive(Clone)]
@@ -107,10 +108,10 @@ impl ClusterFolder {
         }
     }
 
-    async fn describe(&self, backups: &Backups) -> stator_backup::Result<StoredCluster> {
+    async fn describe(&self, sources: &BackupSources) -> stator_backup::Result<StoredCluster> {
         let mut cluster = StoredCluster::default();
         (cluster.cluster_id, cluster.url) = (names::cluster_id(&self.name).to_owned(), self.url());
-        match backups.stored_settings(self.store(), &self.name).await {
+        match sources.stored_settings(self.store(), &self.name).await {
             Ok((settings, is_own)) => {
                 cluster.has_other_secret = !is_own;
                 let url_of = |id: &str| self.source.url_of(&names::cluster(id));
@@ -129,29 +130,18 @@ impl ClusterFolder {
     }
 }
 
-impl Backups {
-    /// Whether all nodes understand locators, and the records of restores and settings.
-    pub(crate) fn knows_sources(&self) -> bool {
-        self.tables.catalog.written_format() >= WITH_CHECKED_BACKUPS
-    }
+/// Finds the folders of clusters in the stores, and lists, verifies and deletes their contents.
+pub struct BackupSources {
+    /// It begins with the cluster's own store.
+    pub(super) stores: Vec<SourceStore>,
+    pub(super) catalog: Arc<BackupCatalog>,
+    pub(super) store: Arc<StoreAccess>,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) status: Arc<StatusReader>,
+    pub(super) service: Arc<Service>,
+}
 
-    /// Waits briefly for a format. Returns whether the cluster writes it.
-    pub(crate) async fn reaches_format(&self, format: u32, cx: &CallContext) -> bool {
-        let now_ns = self.clock.monotonic_ns();
-        let wait = cx.for_at_most(FORMAT_TIMEOUT.min(cx.left(now_ns) * 4 / 5), now_ns);
-        self.service.reaches_format(format, &wait).await
-    }
-
-    /// Waits briefly until [`Self::knows_sources`]. Otherwise the node answers as an older one does.
-    pub(crate) async fn await_sources(&self, cx: &CallContext) -> Result<()> {
-        if !self.reaches_format(WITH_CHECKED_BACKUPS, cx).await {
-            let text = "This request needs all nodes to run version 0.1.3 or later: `stator \
-                        status` names the nodes that the upgrade waits for";
-            return Err(Error::new(ErrorKind::UnknownOperation, text));
-        }
-        Ok(())
-    }
-
+impl BackupSources {
     pub(crate) async fn list_stored_clusters(
         &self,
         request: &ListStoredClusters,
@@ -175,10 +165,10 @@ impl Backups {
             Ok(answer)
         };
         let Some(first) = folders.first() else { return Ok(ListStoredClustersAnswer::default()) };
-        let answer = self.in_time_at(first.store().url(), cx, page).await?;
+        let answer = self.store.in_time_at(first.store().url(), cx, page).await?;
         let has_settings = |it: &StoredCluster| it.settings_ms.is_some() || it.problem.is_some();
         // An answer with a cluster promises that no node ignores the newer fields of requests.
-        match self.await_sources(cx).await {
+        match self.catalog.await_sources(cx).await {
             // The caller must not go on as with an older node, which would lose the revocations.
             Err(error) if answer.clusters.iter().any(has_settings) => {
                 Err(Error::validation(error.message()))
@@ -193,23 +183,23 @@ impl Backups {
         url: &str,
         cx: &CallContext,
     ) -> Result<(&SourceStore, String)> {
-        if url.is_empty() || self.sources.is_empty() {
-            self.store()?;
+        if url.is_empty() || self.stores.is_empty() {
+            self.store.get()?;
         }
         // A store that hangs must not delay the requests for another one, and one store may be
         // inside another one. So the best match of the text comes first.
-        let mut sources = Vec::from_iter(&self.sources);
+        let mut sources = Vec::from_iter(&self.stores);
         sources.retain(|it| it.suffix.is_empty() || it.suffix == parameters(url));
         sources.sort_by_key(|it| {
             std::cmp::Reverse(url.starts_with(it.objects.url()).then(|| it.url().len()))
         });
         for source in sources {
             let store = &source.objects;
-            if let Some(name) = self.in_time_at(store.url(), cx, store.name_of(url)).await? {
+            if let Some(name) = self.store.in_time_at(store.url(), cx, store.name_of(url)).await? {
                 return Ok((source, name));
             }
         }
-        let known = Vec::from_iter(self.sources.iter().map(SourceStore::url)).join(", ");
+        let known = Vec::from_iter(self.stores.iter().map(SourceStore::url)).join(", ");
         Err(Error::validation(format!(
             "{url} is neither the nodes' --backup-store nor one of their --restore-stores \
              ({known}): start them with --restore-stores {url}"
@@ -219,7 +209,7 @@ impl Backups {
     /// The folder that a URL names, or else all in its store except the one that this cluster writes.
     async fn folders_at(&self, url: &str, cx: &CallContext) -> Result<Vec<ClusterFolder>> {
         let ((source, wanted), own) =
-            (self.source_at(url, cx).await?, self.cluster_folder(cx).await?);
+            (self.source_at(url, cx).await?, self.catalog.cluster_folder(cx).await?);
         let is_whole = wanted.is_empty() || wanted == names::ROOT;
         let list = async {
             let mut folders = Vec::new();
@@ -232,7 +222,7 @@ impl Backups {
             }
             Ok(folders)
         };
-        self.in_time_at(source.objects.url(), cx, list).await
+        self.store.in_time_at(source.objects.url(), cx, list).await
     }
 
     /// The folder that a URL names, or the only one of [`Self::folders_at`].
@@ -240,7 +230,7 @@ impl Backups {
         match <[_; 1]>::try_from(self.folders_at(url, cx).await?) {
             Ok([folder]) => Ok(folder),
             Err(none) if none.is_empty() => {
-                let place = if url.is_empty() { self.store()?.url() } else { url };
+                let place = if url.is_empty() { self.store.get()?.url() } else { url };
                 Err(Error::validation(format!("{place} has no backups of another cluster")))
             }
             Err(several) => Err(Error::validation(format!(

@@ -7,14 +7,10 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use stator_backup::{Error as StoreError, Store as _};
-use stator_catalog::records::TableRecord;
-use stator_model::error::{ErrorCode, Retry};
-use stator_model::{Error, Result};
 use stator_replicas::disk_space::DiskSpace;
-use stator_server_data::context::CallContext;
 use tokio::time::Instant;
 
-use super::Backups;
+use super::access::StoreAccess;
 use crate::status::damage::URGENT;
 
 const MEASURE_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -57,28 +53,13 @@ pub(crate) fn pitr_failure_id(table_name: &str) -> String {
     format!("{URGENT}recovery/{table_name}")
 }
 
-impl Backups {
-    /// Refuses a first copy that cannot fit.
-    pub(super) async fn check_space(&self, table: &TableRecord, cx: &CallContext) -> Result<()> {
-        let (_, bytes) = self.status.count_items(table).await;
-        let Some(why) = self.in_time(cx, self.store()?.space_refusal(bytes.max(1))).await? else {
-            return Ok(());
-        };
-        let error = Error::validation(format!("{} cannot be copied: {why}", table.name));
-        Err(error.with_code(ErrorCode::BackupStoreUnavailable).with_retry(Retry::Never))
-    }
-
-    /// Why this node has refused an object in the last seconds.
-    pub(crate) fn object_refusal(&self) -> Option<String> {
-        self.status.resources.disk_space.object_refusal()
-    }
-
+impl StoreAccess {
     /// Measures the store while it shares a disk that is nearly full, until the task is cancelled.
-    pub(crate) async fn measure_store(self: Arc<Self>) {
-        let disk = &self.status.resources.disk_space;
+    pub(crate) async fn measure(self: Arc<Self>) {
+        let disk = &self.disk;
         loop {
             let begun = Instant::now();
-            match &self.store {
+            match &self.own {
                 Some(store) if disk.is_short() && self.shares_disk().await => {
                     let objects = store.list("").await.unwrap_or_default();
                     disk.set_backup_bytes(objects.iter().map(|object| object.bytes).sum());

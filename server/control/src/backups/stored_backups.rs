@@ -12,10 +12,10 @@ use stator_server_data::context::CallContext;
 use tokio::time::Instant;
 
 use super::moments::whole_layout;
+use super::pitr_not_enabled;
 use super::record::{ArchiveRecord, BackupRecord};
-use super::sources::{ClusterFolder, PAGE_TIME};
+use super::sources::{BackupSources, ClusterFolder, PAGE_TIME};
 use super::verify::count_records;
-use super::{Backups, pitr_not_enabled};
 
 /// The most backups in a page.
 const PAGE_MAX: usize = 100;
@@ -28,7 +28,7 @@ fn id_of(manifest: &str) -> Option<&str> {
     manifest.rsplit('/').next()?.strip_suffix(".json")
 }
 
-impl Backups {
+impl BackupSources {
     pub(crate) async fn list_stored_backups(
         &self,
         request: &ListStoredBackups,
@@ -62,7 +62,7 @@ impl Backups {
             }
             Ok(answer)
         };
-        self.in_time_at(folder.store().url(), cx, page).await
+        self.store.in_time_at(folder.store().url(), cx, page).await
     }
 
     /// A position is the number of a part, and that of a run in it. A call stays within one part,
@@ -110,7 +110,7 @@ impl Backups {
             }
             Ok(Some(answer))
         };
-        self.in_time_at(store.url(), cx, verify).await?.ok_or_else(|| pitr_not_enabled(name))
+        self.store.in_time_at(store.url(), cx, verify).await?.ok_or_else(|| pitr_not_enabled(name))
     }
 }
 

@@ -11,15 +11,14 @@ use stator_model::api::{DeleteStoredBackups, DeleteStoredBackupsAnswer, split_ba
 use stator_server_data::context::CallContext;
 use tokio::time::Instant;
 
-use super::Backups;
-use super::operations::in_use;
+use super::catalog::in_use;
 use super::record::{BackupRecord, BackupState};
-use super::sources::PAGE_TIME;
+use super::sources::{BackupSources, PAGE_TIME};
 use super::store::BackupStore;
 
 const DELETIONS_AT_ONCE: usize = 16;
 
-impl Backups {
+impl BackupSources {
     pub(crate) async fn delete_stored_backups(
         &self,
         request: &DeleteStoredBackups,
@@ -30,7 +29,7 @@ impl Backups {
         let refused = |why: &str| Err(Error::validation(format!("{url} {why}")));
         if folder.source.id.is_some() {
             return refused("is in one of the --restore-stores, which the nodes only read");
-        } else if *cluster == self.cluster_folder(cx).await? {
+        } else if *cluster == self.catalog.cluster_folder(cx).await? {
             return refused("is this cluster's own folder: delete its backups by their names");
         } else if self.source_at(&request.store_url, cx).await?.1 != *cluster {
             return refused("must be named in full to delete from it");
@@ -49,7 +48,7 @@ impl Backups {
                 ended => Ok(ended.is_ok()),
             }
         };
-        let is_complete = self.in_time(cx, delete).await;
+        let is_complete = self.store.in_time(cx, delete).await;
         self.metrics.backups.deleted_objects.inc_by(deletion.objects);
         let mut answer = DeleteStoredBackupsAnswer::default();
         (answer.is_complete, answer.deleted_objects) = (is_complete?, deletion.objects);
@@ -64,7 +63,7 @@ impl Backups {
         cx: &CallContext,
     ) -> stator_model::Result<()> {
         let is_meant = |id: &str, name: &str| id == cluster_id && table.is_none_or(|it| it == name);
-        for job in self.restores(cx).await? {
+        for job in self.catalog.running_restores(cx).await? {
             if is_meant(names::cluster_id(&job.archive), &job.source_name) {
                 return Err(in_use(format!("{} is being restored from there", job.source_name)));
             }
@@ -78,7 +77,7 @@ impl Backups {
             .read_tables(cx, |all| all.all().filter(|it| is_successor(it)).cloned().collect())
             .await?;
         let is_available = |backup: &BackupRecord| backup.state == BackupState::Available;
-        let backups = self.find((None, usize::MAX), is_available, cx).await?;
+        let backups = self.catalog.find((None, usize::MAX), is_available, cx).await?;
         for table in successors {
             let name = &table.name;
             if backups.iter().any(|backup| backup.0.table.name == *name) {

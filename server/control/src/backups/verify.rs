@@ -21,21 +21,22 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<VerifyBackupAnswer> {
         let (store, backup) =
-            (self.store()?, self.available_backup(&request.backup_arn, cx).await?);
+            (self.store.get()?, self.catalog.available_backup(&request.backup_arn, cx).await?);
         let manifest =
-            names::backup(&self.cluster_folder(cx).await?, &backup.table.name, &backup.id);
+            names::backup(&self.catalog.cluster_folder(cx).await?, &backup.table.name, &backup.id);
         let verified = self
+            .store
             .in_time(cx, async { Ok(verify(store, &manifest, request.position).await) })
             .await?;
         match &verified {
             // The caller needs the object's name even if the catalog fails.
             Err(error) if !error.is_temporary() => {
-                drop(self.report_damaged_backup(&request.backup_arn, error, cx).await);
+                drop(self.checks.report_damaged_backup(&request.backup_arn, error, cx).await);
             }
             Ok(answer)
                 if answer.next_position.is_none() && backup.state != BackupState::Available =>
             {
-                self.request_survey(&backup.archive, |_| {}, cx).await?;
+                self.checks.request_survey(&backup.archive, |_| {}, cx).await?;
             }
             _ => {}
         }

@@ -14,8 +14,7 @@ use stator_backup::{Object, Store as _};
 use stator_server_data::runtime::run_blocking;
 
 use super::buckets::{AllowedBuckets, Target};
-use super::{Attempt, Location, Stop};
-use crate::backups::Backups;
+use super::{Attempt, BulkJobs, Location, Stop};
 use crate::backups::bucket::{Conditions, Encryption, refusal_status};
 use crate::backups::store::{BackupStore, explained};
 
@@ -41,14 +40,14 @@ enum Backend<'a> {
     Bucket(AmazonS3),
 }
 
-impl Backups {
+impl BulkJobs {
     /// The URL of a location's bucket, or the path of its folder. `None` if other programs cannot
     /// reach it.
     pub(crate) fn bucket_url(&self, at: &Location) -> Option<String> {
-        match AllowedBuckets::of(&self.tables.config).ok()?.target(at)? {
+        match AllowedBuckets::of(&self.config).ok()?.target(at)? {
             Target::Bucket(_) => Some(format!("s3://{}", at.bucket)),
             Target::Folder => {
-                let store = self.store().ok().filter(|it| !it.is_in_memory())?;
+                let store = self.store.get().ok().filter(|it| !it.is_in_memory())?;
                 Some(format!("{}/{}", store.url().trim_end_matches('/'), at.bucket))
             }
         }
@@ -63,7 +62,7 @@ impl<'a> Attempt<'a> {
             owner: text("S3BucketOwner").map(str::to_owned),
             encrypts: text("S3SseAlgorithm") == Some("AES256"),
         };
-        let (Location { bucket, prefix }, config) = (at, self.backups.tables.config.clone());
+        let (Location { bucket, prefix }, config) = (at, self.bulk.config.clone());
         let allowed = AllowedBuckets::of(&config).map_err(|it| Stop::Store(it.to_string()))?;
         let denied = |why: String| Err(Stop::failed("S3AccessDenied", why));
         let backend = match allowed.target(at) {
@@ -78,7 +77,7 @@ impl<'a> Attempt<'a> {
                 ));
             }
             Some(Target::Folder) => {
-                let store = self.backups.store()?;
+                let store = self.bulk.store.get()?;
                 if store.is_in_memory() {
                     tracing::warn!("a job uses the bucket {bucket}. {IN_MEMORY}");
                 }

@@ -1,6 +1,17 @@
-//! Refuses exports and imports in a build without the feature `server`.
+//! A build without the feature `server` has no bulk jobs. `refuse!` defines the handlers that it
+//! lacks.
 
-use crate::backups::Backups;
+use std::sync::Arc;
+
+use crate::backups::BackupParts;
+
+pub struct BulkJobs;
+
+impl BulkJobs {
+    pub fn new(_: &BackupParts) -> Arc<Self> {
+        Arc::new(Self)
+    }
+}
 
 macro_rules! refuse {
     ($part:ident, $features:literal; $($handler:ident $(($extra:ty))?: $request:ident,)*) => {
@@ -20,13 +31,3 @@ macro_rules! refuse {
     };
 }
 pub(crate) use refuse;
-
-refuse! {
-    Backups, "Exports and imports";
-    export_table(Option<()>): ExportTableToPointInTime,
-    describe_export: DescribeExport,
-    list_exports: ListExports,
-    import_table(Option<()>): ImportTable,
-    describe_import: DescribeImport,
-    list_imports: ListImports,
-}

@@ -9,8 +9,7 @@ use stator_model::{Error, ErrorKind, Result};
 use stator_server_data::context::CallContext;
 use stator_server_data::formats::WITH_BULK_DETAILS;
 
-use super::{BulkRecord, Progress, State, Work};
-use crate::backups::Backups;
+use super::{BulkJobs, BulkRecord, Progress, State, Work};
 use crate::backups::record::Stored;
 
 const UNFINISHED_MAX: usize = 50;
@@ -100,10 +99,10 @@ impl From<JobPage> for ListBulkJobsAnswer {
     }
 }
 
-impl Backups {
+impl BulkJobs {
     /// Whether all nodes keep the newer fields when they continue a job.
     pub(crate) fn records_bulk_details(&self) -> bool {
-        self.tables.catalog.written_format() >= WITH_BULK_DETAILS
+        self.catalog.written_format() >= WITH_BULK_DETAILS
     }
 
     /// Returns the job that the same request has started, if the request has a token.
@@ -117,9 +116,10 @@ impl Backups {
         origin: &JobOrigin,
         cx: &CallContext,
     ) -> Result<Option<BulkRecord>> {
-        self.store()?;
+        self.store.get()?;
         self.service.await_format("Exports and imports", cx).await?;
-        let all: Vec<_> = self.all::<BulkRecord>(cx).await?.into_iter().map(|it| it.0).collect();
+        let all: Vec<_> =
+            self.catalog.all::<BulkRecord>(cx).await?.into_iter().map(|it| it.0).collect();
         let token = origin.parameters.get("ClientToken");
         let has_token = |it: &&BulkRecord| {
             kind.has(it, None)
@@ -167,7 +167,7 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<BulkRecord> {
         let stored = Stored(record, 0);
-        self.write(&stored, cx).await.map(|_| stored.0)
+        self.catalog.write(&stored, cx).await.map(|_| stored.0)
     }
 
     pub fn find_bulk_job<'a>(
@@ -178,7 +178,7 @@ impl Backups {
     ) -> BoxFuture<'a, Result<Stored<BulkRecord>>> {
         Box::pin(async move {
             let (table_name, id) = kind.split_arn(arn)?;
-            let found = self.read::<BulkRecord>(id, cx).await?;
+            let found = self.catalog.read::<BulkRecord>(id, cx).await?;
             found.filter(|it| kind.has(&it.0, Some(table_name))).ok_or_else(|| {
                 Error::new(ErrorKind::ResourceNotFound, format!("{} not found: {id}", kind.title))
             })
@@ -192,7 +192,7 @@ impl Backups {
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Result<JobPage>> {
         Box::pin(async move {
-            let all = self.all::<BulkRecord>(cx).await?;
+            let all = self.catalog.all::<BulkRecord>(cx).await?;
             let mut left = all.into_iter().rev().map(|it| it.0).filter(|it| {
                 kind.has(it, query.table_name)
                     && query.next_token.is_none_or(|before| position(it).as_str() < before)
@@ -213,8 +213,8 @@ impl Backups {
         Box::pin(async move {
             while stored.0.state == State::Running {
                 stored.0.state = State::Cancelling;
-                if !self.write(&stored, cx).await? {
-                    stored = self.read(&stored.0.id, cx).await?.unwrap_or(stored);
+                if !self.catalog.write(&stored, cx).await? {
+                    stored = self.catalog.read(&stored.0.id, cx).await?.unwrap_or(stored);
                 }
             }
             Ok(stored.0)

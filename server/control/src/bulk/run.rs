@@ -13,14 +13,14 @@ use stator_model::{Error, Result};
 use stator_replicas::archive::ArchiveEvent;
 use stator_replicas::upkeep::UpkeepService as _;
 use stator_replicas::work::WorkState;
+use stator_server_data::context::CallContext;
 use stator_server_data::errors::unavailable;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use super::plan::{self, AT_ONCE, LIFE};
 use super::turn::Place;
-use super::{BulkRecord, INVALID_ITEMS, State, Stop};
-use crate::backups::Backups;
+use super::{BulkJobs, BulkRecord, INVALID_ITEMS, State, Stop};
 use crate::backups::record::Stored;
 use crate::jobs::records::FillingJob;
 use crate::jobs::{self, Concurrency, Job};
@@ -29,13 +29,15 @@ use crate::jobs::{self, Concurrency, Job};
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Moves the items of a job.
-type Worker = for<'a, 'b> fn(&'a mut Attempt<'b>) -> BoxFuture<'a, Result<(), Stop>>;
+pub trait Worker: Send + Sync {
+    fn work<'a>(&'a self, attempt: &'a mut Attempt<'_>) -> BoxFuture<'a, Result<(), Stop>>;
+}
 
 /// Lets exports, imports and bulk puts take turns, the oldest first. A job whose attempt has
 /// failed goes to the end of the queue.
-pub struct BulkJob {
-    backups: Arc<Backups>,
-    worker: Worker,
+pub struct QueueJob {
+    bulk: Arc<BulkJobs>,
+    worker: Box<dyn Worker>,
     permits: Arc<Semaphore>,
     /// The unfinished jobs at the last pass, by id.
     listed: Mutex<BTreeMap<String, jobs::Work>>,
@@ -48,14 +50,9 @@ pub struct BulkMemory {
     pub(crate) failing: Option<(u64, Instant)>,
 }
 
-impl BulkJob {
-    pub fn new(backups: Arc<Backups>, worker: Worker) -> Self {
-        Self {
-            backups,
-            worker,
-            permits: Arc::new(Semaphore::new(AT_ONCE)),
-            listed: Mutex::default(),
-        }
+impl QueueJob {
+    pub fn new(bulk: Arc<BulkJobs>, worker: Box<dyn Worker>) -> Self {
+        Self { bulk, worker, permits: Arc::new(Semaphore::new(AT_ONCE)), listed: Mutex::default() }
     }
 
     fn record_listed(&self, unfinished: &[Stored<BulkRecord>]) {
@@ -75,7 +72,7 @@ fn work_of(job: &BulkRecord, revision: u64) -> jobs::Work {
     jobs::Work::new(jobs::WorkKind::Transfer, &job.table_name, &name, revision)
 }
 
-impl Job for BulkJob {
+impl Job for QueueJob {
     type Record = BulkRecord;
     type Memory = BulkMemory;
     const INTERVAL: Duration = Duration::from_millis(200);
@@ -84,18 +81,18 @@ impl Job for BulkJob {
     const CONCURRENCY: Concurrency = Concurrency::AcrossPasses;
 
     async fn list(&self) -> Result<Vec<(String, BulkRecord)>> {
-        let (backups, cx) = (&self.backups, self.backups.context());
-        let filling = jobs::list_tables(&backups.service, |it| FillingJob::of(it)).await?;
-        let all = backups.all::<BulkRecord>(&cx).await?;
+        let (bulk, cx) = (&self.bulk, self.bulk.catalog.context());
+        let filling = jobs::list_tables(&bulk.service, |it| FillingJob::of(it)).await?;
+        let all = bulk.catalog.all::<BulkRecord>(&cx).await?;
         for (_, job) in filling {
             if let FillingJob::Import(import) = job
                 && all.iter().all(|it| it.0.id != import.id)
             {
-                backups.store_bulk_job(*import, &cx).await?;
+                bulk.store_bulk_job(*import, &cx).await?;
             }
         }
-        for stored in plan::forgotten(&all, backups.service.older_than(LIFE)) {
-            backups.remove(stored, &cx).await?;
+        for stored in plan::forgotten(&all, bulk.service.older_than(LIFE)) {
+            bulk.catalog.remove(stored, &cx).await?;
         }
         let unfinished = Vec::from_iter(all.into_iter().filter(|it| it.0.ended_ms.is_none()));
         self.record_listed(&unfinished);
@@ -112,17 +109,17 @@ impl Job for BulkJob {
         if is_queued {
             return Ok(false);
         }
-        let backups = &*self.backups;
-        let stored = backups.read::<BulkRecord>(&listed.id, &backups.context()).await?;
+        let bulk = &*self.bulk;
+        let stored = bulk.catalog.read::<BulkRecord>(&listed.id, &bulk.catalog.context()).await?;
         let Some(Stored(record, revision)) = stored.filter(|it| it.0.ended_ms.is_none()) else {
             return Ok(true);
         };
-        let mut attempt = Attempt { backups, record, revision, memory, permit };
+        let mut attempt = Attempt { bulk, record, revision, memory, permit };
         let result = if attempt.record.state == State::Cancelling {
             Err(Stop::End(State::Cancelled))
         } else {
             // A panic at some file would stop this node, and then each leader that resumes the job.
-            let worked = AssertUnwindSafe((self.worker)(&mut attempt)).catch_unwind().await;
+            let worked = AssertUnwindSafe(self.worker.work(&mut attempt)).catch_unwind().await;
             worked.map_err(|_| Error::internal("the job has panicked"))?
         };
         attempt.finish(result).await.map(|()| true)
@@ -146,7 +143,7 @@ impl Job for BulkJob {
 
 /// A job that this node works on, until it ends or fails.
 pub struct Attempt<'a> {
-    pub backups: &'a Backups,
+    pub(crate) bulk: &'a BulkJobs,
     pub record: BulkRecord,
     revision: u64,
     pub(crate) memory: &'a mut BulkMemory,
@@ -154,6 +151,11 @@ pub struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
+    /// The context for one call.
+    pub(crate) fn context(&self) -> CallContext {
+        self.bulk.catalog.context()
+    }
+
     /// Records the end of the job, or returns why it needs another attempt.
     async fn finish(mut self, result: Result<(), Stop>) -> Result<()> {
         let ended = match result {
@@ -161,14 +163,14 @@ impl Attempt<'_> {
             Err(Stop::End(state)) => self.end(state).await,
             paused => paused,
         };
-        let Self { backups, record: BulkRecord { id, .. }, .. } = self;
+        let Self { bulk, record: BulkRecord { id, .. }, .. } = self;
         match ended {
             Ok(()) | Err(Stop::End(_)) => Ok(()),
             Err(Stop::Retry(error)) => Err(error),
             Err(Stop::Store(why) | Stop::Denied(why)) => {
-                backups.metrics.backups.record(ArchiveEvent::StoreFailed);
+                bulk.metrics.backups.record(ArchiveEvent::StoreFailed);
                 let text = format!("the export or import {id} waits: {why}");
-                drop(backups.report_once(&id, text, &backups.context()).await);
+                drop(bulk.catalog.report_once(&id, text, &bulk.catalog.context()).await);
                 Err(unavailable(&why))
             }
         }
@@ -194,12 +196,12 @@ impl Attempt<'_> {
 
     /// Records the progress. Fails if another controller has done so, or if the job is cancelled.
     pub(crate) async fn save(&mut self) -> Result<(), Stop> {
-        let (backups, cx) = (self.backups, self.backups.context());
-        if backups.write(&Stored(self.record.clone(), self.revision), &cx).await? {
+        let (bulk, cx) = (self.bulk, self.bulk.catalog.context());
+        if bulk.catalog.write(&Stored(self.record.clone(), self.revision), &cx).await? {
             self.revision += 1;
             return Ok(());
         }
-        match backups.read::<BulkRecord>(&self.record.id, &cx).await? {
+        match bulk.catalog.read::<BulkRecord>(&self.record.id, &cx).await? {
             Some(Stored(stored, revision)) if stored.state == State::Cancelling => {
                 self.revision = revision;
                 Err(Stop::End(State::Cancelled))
@@ -210,8 +212,7 @@ impl Attempt<'_> {
 
     async fn end(&mut self, state: State) -> Result<(), Stop> {
         self.record.state = state;
-        let (backups, BulkRecord { id, table_name, work, state, .. }) =
-            (self.backups, &self.record);
+        let (bulk, BulkRecord { id, table_name, work, state, .. }) = (self.bulk, &self.record);
         let has_failed = matches!(state, State::Failed { .. });
         match state {
             State::Failed { code, why } => {
@@ -221,17 +222,17 @@ impl Attempt<'_> {
                     false => why,
                 };
                 let text = format!("the {} {id} of {table_name} has failed: {why}", work.name());
-                backups.report(id, text, &backups.context()).await?;
+                bulk.catalog.report(id, text, &bulk.catalog.context()).await?;
             }
-            _ => backups.service.records(&backups.context()).delete_failure(id).await?,
+            _ => bulk.service.records(&bulk.catalog.context()).delete_failure(id).await?,
         }
-        self.record.ended_ms = Some(backups.clock.wall_ms());
+        self.record.ended_ms = Some(bulk.clock.wall_ms());
         match self.save().await {
             // It was cancelled too late to change the result.
             Err(Stop::End(_)) => self.save().await?,
             saved => saved?,
         }
-        backups.metrics.backups.bulk_jobs[usize::from(has_failed)].inc();
+        bulk.metrics.backups.bulk_jobs[usize::from(has_failed)].inc();
         Ok(())
     }
 }

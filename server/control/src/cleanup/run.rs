@@ -10,12 +10,16 @@ use stator_backup::{Error as StoreError, GarbageScan, Manifest, Store as _, docu
 use stator_catalog::archives::Failure;
 use stator_model::{Error, Result};
 use stator_replicas::upkeep::UpkeepService as _;
+use stator_server_data::clock::Clock;
+use stator_server_data::context::CallContext;
+use stator_server_data::metrics::Metrics;
+use stator_server_data::serve::Service;
 use tokio::time::Instant;
 
 use super::plan::{self, BackupEnd, CLEAN_EVERY, Needs, Sweep, Users};
-use crate::backups::Backups;
 use crate::backups::record::{ArchiveRecord, BackupRecord, BackupState, Stored};
 use crate::backups::store::BackupStore;
+use crate::backups::{BackupCatalog, BackupParts, StoreAccess};
 use crate::jobs::records::bulk::BulkRecord;
 use crate::jobs::records::restore::RestoreRecord;
 use crate::jobs::{self, Job};
@@ -25,7 +29,14 @@ use crate::status::damage::DamageRecord;
 const FAILURE_LIFE: Duration = Duration::from_secs(24 * 3600);
 const DELETIONS_AT_ONCE: usize = 8;
 
-pub struct CleanupJob(pub Arc<Backups>);
+/// Sweeps the records and the store.
+pub struct CleanupJob {
+    catalog: Arc<BackupCatalog>,
+    store: Arc<StoreAccess>,
+    clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
+    service: Arc<Service>,
+}
 
 /// The failures of one step. It continues after each, so that one archive cannot block the others.
 struct Failures {
@@ -50,32 +61,31 @@ impl Job for CleanupJob {
     }
 
     async fn step(&self, (): (), cleaned: &mut Self::Memory) -> Result<bool> {
-        let backups = &self.0;
         // Nothing expires while the clocks disagree.
-        let (Some(store), Some(now_ms)) = (&backups.store, backups.service.older_than(CLEAN_EVERY))
+        let (Some(store), Some(now_ms)) = (&self.store.own, self.service.older_than(CLEAN_EVERY))
         else {
             return Ok(true);
         };
         let mut failures = Failures { shown: self.current_failures().await?, outage: None };
         // Each of these is created before the next one can refer to it, so the order matters.
-        let archives = backups.all::<ArchiveRecord>(&self.0.context()).await?;
+        let archives = self.catalog.all::<ArchiveRecord>(&self.context()).await?;
         let mut users = Users { now_ms, ..Users::default() };
-        (users.live, users.restored) = backups
+        (users.live, users.restored) = self
             .service
-            .read_tables(&self.0.context(), |tables| {
+            .read_tables(&self.context(), |tables| {
                 let live = tables.all().filter_map(|it| it.settings.archive.clone());
                 let restored = tables.all().filter_map(|it| Some(RestoreRecord::of(it)?.archive));
                 (live.collect(), restored.collect())
             })
             .await?;
-        for damage in backups.all::<DamageRecord>(&self.0.context()).await? {
-            if backups.read::<ArchiveRecord>(&damage.0.archive, &self.0.context()).await?.is_none()
-            {
-                backups.remove(&damage, &self.0.context()).await?;
+        for damage in self.catalog.all::<DamageRecord>(&self.context()).await? {
+            let folder = &damage.0.archive;
+            if self.catalog.read::<ArchiveRecord>(folder, &self.context()).await?.is_none() {
+                self.catalog.remove(&damage, &self.context()).await?;
             }
         }
         if cfg!(feature = "server") {
-            let all = backups.all::<BulkRecord>(&self.0.context()).await?;
+            let all = self.catalog.all::<BulkRecord>(&self.context()).await?;
             users.exported =
                 all.into_iter().filter_map(|it| plan::exported_archive(it.0)).collect();
         }
@@ -87,7 +97,7 @@ impl Job for CleanupJob {
             let folder = &archive.0.folder;
             let last = cleaned.get(folder).map(|(at, needs)| (at.elapsed(), needs));
             let Some(needs) = users.needs_if_due(&archive.0, last) else { continue };
-            let current = backups.read::<ArchiveRecord>(folder, &self.0.context()).await?;
+            let current = self.catalog.read::<ArchiveRecord>(folder, &self.context()).await?;
             let Some(sweep) = users.sweep(archive, current.map(|it| it.1), &needs) else {
                 continue;
             };
@@ -101,13 +111,13 @@ impl Job for CleanupJob {
             }
         }
         if are_restores_due {
-            let cluster = backups.cluster_folder(&self.0.context()).await?;
+            let cluster = self.catalog.cluster_folder(&self.context()).await?;
             let error = self.sweep_restores(store, &cluster).await.err();
             self.report(JOBS, "restored tables", error.as_ref(), &mut failures).await?;
         }
         // Until its record is gone, an archive makes a cancelled step run again.
         for archive in emptied {
-            backups.remove(archive, &self.0.context()).await?;
+            self.catalog.remove(archive, &self.context()).await?;
         }
         // A hold can end without a change of the catalog.
         let is_waiting =
@@ -126,6 +136,20 @@ fn failure_id(place: &str) -> String {
 }
 
 impl CleanupJob {
+    pub(crate) fn new(parts: &BackupParts) -> Self {
+        Self {
+            catalog: parts.catalog.clone(),
+            store: parts.store.clone(),
+            clock: parts.tables.clock.clone(),
+            metrics: parts.tables.metrics.clone(),
+            service: parts.tables.service.clone(),
+        }
+    }
+
+    fn context(&self) -> CallContext {
+        self.catalog.context()
+    }
+
     /// Makes `stator status` show why a folder or an object cannot be cleaned, until it can.
     async fn report(
         &self,
@@ -134,13 +158,13 @@ impl CleanupJob {
         error: Option<&StoreError>,
         failures: &mut Failures,
     ) -> Result<()> {
-        let (id, cx) = (failure_id(place), self.0.context());
+        let (id, cx) = (failure_id(place), self.context());
         let shown = failures.shown.iter().find(|failure| failure.id == id);
         let Some(error) = error else {
             let Some(_) = shown else { return Ok(()) };
-            return self.0.service.records(&cx).delete_failure(&id).await;
+            return self.service.records(&cx).delete_failure(&id).await;
         };
-        let counted = self.0.store_failed(error.clone());
+        let counted = self.store.failed(error.clone());
         if error.is_temporary() {
             failures.outage = Some(counted);
         }
@@ -149,13 +173,13 @@ impl CleanupJob {
         if shown.is_some_and(|shown| shown.text == text || error.is_temporary()) {
             return Ok(());
         }
-        self.0.report(&id, text, &cx).await
+        self.catalog.report(&id, text, &cx).await
     }
 
     /// Deletes old failures, and returns the others.
     async fn current_failures(&self) -> Result<Vec<Failure>> {
-        let before_ms = self.0.service.older_than(FAILURE_LIFE).unwrap_or(0);
-        let records = self.0.service.records(&self.0.context());
+        let before_ms = self.service.older_than(FAILURE_LIFE).unwrap_or(0);
+        let records = self.service.records(&self.context());
         let all = records.failures(usize::MAX).await?.into_iter();
         let (old, current): (Vec<_>, _) = all.partition(|failure| failure.at_ms < before_ms);
         for failure in old {
@@ -172,14 +196,14 @@ impl CleanupJob {
         users: &Users,
         failures: &mut Failures,
     ) -> Result<Vec<BackupRecord>> {
-        let (backups, mut left) = (&self.0, Vec::new());
-        for mut stored in backups.all::<BackupRecord>(&self.0.context()).await? {
+        let mut left = Vec::new();
+        for mut stored in self.catalog.all::<BackupRecord>(&self.context()).await? {
             // An expired backup is deleted first, so that no further restore of it can start.
             if users.end_of(&stored.0) == Some(BackupEnd::Expire)
                 && !self.is_held(&stored.0).await?
             {
                 let deleted = BackupRecord { state: BackupState::Deleted, ..stored.0.clone() };
-                if backups.write(&Stored(deleted.clone(), stored.1), &self.0.context()).await? {
+                if self.catalog.write(&Stored(deleted.clone(), stored.1), &self.context()).await? {
                     stored = Stored(deleted, stored.1 + 1);
                 }
             }
@@ -190,14 +214,14 @@ impl CleanupJob {
                 if end == BackupEnd::Fail {
                     let why = "its table was deleted without it, or the store has lost its objects"
                         .to_owned();
-                    backups.fail_backup(stored.clone(), why, &self.0.context()).await?;
+                    self.catalog.fail_backup(stored.clone(), why, &self.context()).await?;
                 } else if end == BackupEnd::Delete && !self.is_restored(backup).await? {
-                    let cluster = backups.cluster_folder(&self.0.context()).await?;
+                    let cluster = self.catalog.cluster_folder(&self.context()).await?;
                     let manifest = names::backup(&cluster, &backup.table.name, &backup.id);
                     let error = store.delete(&manifest).await.err();
                     self.report(&manifest, &backup.table.name, error.as_ref(), failures).await?;
                     if error.is_none() {
-                        backups.remove(&stored, &self.0.context()).await?;
+                        self.catalog.remove(&stored, &self.context()).await?;
                         continue;
                     }
                 }
@@ -209,17 +233,18 @@ impl CleanupJob {
 
     /// Reads the table again, because the backup may be newer than the list of tables.
     async fn is_held(&self, backup: &BackupRecord) -> Result<bool> {
-        let table = self.0.service.table_record(&backup.table.name, &self.0.context()).await?;
+        let table = self.service.table_record(&backup.table.name, &self.context()).await?;
         Ok(table.and_then(|it| it.settings.archive).is_some_and(|it| plan::holds(&it, backup)))
     }
 
     /// Whether a restore of a deleted backup is starting or running. It reads the tables after the
     /// backup, because a restore releases its hold after it has created its table.
     async fn is_restored(&self, backup: &BackupRecord) -> Result<bool> {
-        if backup.is_held(self.0.clock.wall_ms()) {
+        if backup.is_held(self.clock.wall_ms()) {
             return Ok(true);
         }
-        let (running, arn) = (self.0.restores(&self.0.context()).await?, Some(backup.arn()));
+        let (running, arn) =
+            (self.catalog.running_restores(&self.context()).await?, Some(backup.arn()));
         Ok(running.iter().any(|job| job.backup_arn == arn))
     }
 
@@ -243,7 +268,7 @@ impl CleanupJob {
         while let Some(garbage) = scan.next(store, sweep.window_ms, &sweep.pinned).await? {
             let garbage = sweep.confirm(garbage)?;
             let delete = |name: String| async move {
-                store.delete(&name).await.map(|()| _ = self.0.metrics.backups.deleted_objects.inc())
+                store.delete(&name).await.map(|()| _ = self.metrics.backups.deleted_objects.inc())
             };
             futures::stream::iter(garbage)
                 .map(delete)
@@ -262,7 +287,7 @@ impl CleanupJob {
             return Ok(());
         }
         let running =
-            jobs::list_tables(&self.0.service, |it| RestoreRecord::of(it).map(|_| it.id)).await;
+            jobs::list_tables(&self.service, |it| RestoreRecord::of(it).map(|_| it.id)).await;
         let running = running.map_err(|it| StoreError::Unavailable(it.message().to_owned()))?;
         for manifest in manifests {
             if running.iter().all(|(_, id)| names::job(cluster, &id.to_string()) != manifest.name) {

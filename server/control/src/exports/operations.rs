@@ -7,19 +7,21 @@ use stator_model::api::{DescribeExport, ExportFormat, ExportTableToPointInTime, 
 use stator_server_data::catalog::table::Table;
 use stator_server_data::context::CallContext;
 
-use super::parquet;
 use super::plan::{Window, invalid_time};
+use super::{Exports, parquet};
 use crate::backups::record::partition_count;
-use crate::backups::{Backups, pitr_not_enabled, show_time};
+use crate::backups::{pitr_not_enabled, show_time};
 use crate::bulk::{BulkRecord, Export, JobKind, JobOrigin, JobPage, JobQuery, Location, Work};
 
-impl Backups {
+impl Exports {
     pub fn describe_export<'a>(
         &'a self,
         request: &'a DescribeExport,
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Result<BulkRecord>> {
-        Box::pin(async move { Ok(self.find_bulk_job(JobKind::EXPORT, &request.arn, cx).await?.0) })
+        Box::pin(
+            async move { Ok(self.bulk.find_bulk_job(JobKind::EXPORT, &request.arn, cx).await?.0) },
+        )
     }
 
     pub fn list_exports<'a>(
@@ -31,7 +33,7 @@ impl Backups {
             let (table_name, next_token) =
                 (request.table_name.as_deref(), request.next_token.as_deref());
             let query = JobQuery { table_name, limit: request.limit, next_token };
-            self.list_bulk_jobs(JobKind::EXPORT, query, cx).await
+            self.bulk.list_bulk_jobs(JobKind::EXPORT, query, cx).await
         })
     }
 
@@ -47,12 +49,12 @@ impl Backups {
                 Some(origin) => origin,
                 None => JobOrigin::typed(&request.table_name, parameters(request))?,
             };
-            if let Some(earlier) = self.earlier_bulk_job(JobKind::EXPORT, &origin, cx).await? {
+            if let Some(earlier) = self.bulk.earlier_bulk_job(JobKind::EXPORT, &origin, cx).await? {
                 return Ok(earlier);
             }
-            let table = self.open_table(&request.table_name, cx).await?;
+            let table = self.catalog.open_table(&request.table_name, cx).await?;
             let (Some(archive), Some((_, restorable, progress))) =
-                (&table.settings.archive, self.pitr_of(&table, cx).await?)
+                (&table.settings.archive, self.moments.pitr_of(&table, cx).await?)
             else {
                 return Err(pitr_not_enabled(&table.name));
             };
@@ -80,14 +82,17 @@ impl Backups {
                         "it must be between {earliest} and {now}, outside of gaps"
                     )));
                 }
-                if let Some(why) = self.own_shift(ms, cx).await? {
-                    self.report_shift(&format!("an export of {}", table.name), &why, cx).await?;
+                if let Some(why) = self.shifts.own_shift(ms, cx).await? {
+                    self.shifts
+                        .report_shift(&format!("an export of {}", table.name), &why, cx)
+                        .await?;
                 }
             }
             let keys = [Some(&table.key_schema.partition), table.key_schema.sort.as_ref()];
             let to = Location { bucket: request.bucket.clone(), prefix: request.prefix.clone() };
+            let bucket_url = self.bulk.bucket_url(&to.output());
             let export = Export {
-                bucket_url: self.bucket_url(&to.output()).filter(|_| self.records_bulk_details()),
+                bucket_url: bucket_url.filter(|_| self.bulk.records_bulk_details()),
                 to,
                 archive: archive.folder.clone(),
                 partitions: partition_count(&table),
@@ -97,7 +102,8 @@ impl Backups {
                 has_old_items,
                 parquet,
             };
-            self.store_bulk_job(self.new_bulk_job(origin, table.id, Work::Export(export)), cx).await
+            let record = self.bulk.new_bulk_job(origin, table.id, Work::Export(export));
+            self.bulk.store_bulk_job(record, cx).await
         })
     }
 }

@@ -80,8 +80,8 @@ impl Attempt<'_> {
         files: &JobFiles<'_>,
         lines: &mut Vec<u8>,
     ) -> Result<(), Stop> {
-        let store = self.backups.store()?;
-        let count = (self.backups.tables.config.memory.bytes() / MEMORY_PER_RANGE).clamp(2, 4);
+        let store = self.bulk.store.get()?;
+        let count = (self.bulk.config.memory.bytes() / MEMORY_PER_RANGE).clamp(2, 4);
         let all = divide(parts, count as usize);
         let folder = Folder { export, files, id: self.record.id.clone() };
         loop {
@@ -148,7 +148,7 @@ impl Attempt<'_> {
                 return Ok(Some(survey.schema().to_string()));
             }
             // An older node cannot read this survey. It starts from the beginning instead.
-            if self.backups.records_bulk_details() {
+            if self.bulk.records_bulk_details() {
                 rounds += 1;
                 let checksum = folder.put(survey_file(rounds), survey.to_bytes()).await?;
                 self.set_pass(ParquetPass::Survey { rounds, checksum }, ranges);
@@ -166,7 +166,7 @@ impl Attempt<'_> {
     ) -> Result<(), Stop> {
         let stored = folder.get(SCHEMA_FILE, checksum).await?;
         let schema = String::from_utf8_lossy(&stored).parse::<Schema>().map_err(Stop::changed)?;
-        if self.record.progress.files == 0 && self.backups.records_bulk_details() {
+        if self.record.progress.files == 0 && self.bulk.records_bulk_details() {
             self.record.progress.rest = Some(Box::default());
         }
         while !readers.is_empty() {

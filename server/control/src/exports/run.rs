@@ -12,9 +12,10 @@ use stator_model::Result;
 use stator_server_data::formats::WITH_CHECKED_BACKUPS;
 use tokio::time::Instant;
 
+use super::Exports;
 use super::converter::Converter;
 use super::plan::{self, Step};
-use crate::backups::MomentObjects;
+use crate::backups::{MomentObjects, Moments};
 use crate::bulk::{Attempt, Export, JobFiles, OBJECTS_MAX, POLL_INTERVAL, State, Stop};
 
 /// The size of the encoded items in a file of JSON.
@@ -26,15 +27,15 @@ const STORE_RECOVERED: Duration = Duration::from_secs(90);
 
 impl Attempt<'_> {
     /// Runs an export. One that does not fit on the node's disk fails, and leaves no files.
-    pub async fn guarded_export(&mut self, export: &Export) -> Result<(), Stop> {
-        let Err(stop) = self.export(export).await else { return Ok(()) };
-        match (&stop, self.backups.object_refusal()) {
+    pub async fn guarded_export(&mut self, export: &Export, exports: &Exports) -> Result<(), Stop> {
+        let Err(stop) = self.export(export, &exports.moments).await else { return Ok(()) };
+        match (&stop, self.bulk.store.object_refusal()) {
             (Stop::Store(_), Some(why)) => {
                 self.delete_files(export).await?;
                 return Err(Stop::failed("InternalServerError", why));
             }
             (Stop::End(State::Failed { code, why }), _) if !code.starts_with("S3") => {
-                self.backups.request_scan(&export.archive, why, &self.backups.context()).await?;
+                exports.checks.request_scan(&export.archive, why, &self.context()).await?;
             }
             _ => {}
         }
@@ -45,7 +46,7 @@ impl Attempt<'_> {
         // If the job continues after a failover, it must not count on these files.
         self.record.progress = Default::default();
         self.save().await?;
-        let (store, to) = (self.backups.store()?, export.to.output());
+        let (store, to) = (self.bulk.store.get()?, export.to.output());
         let (folder, id) = (format!("{}/{}", to.bucket, to.prefix), &self.record.id);
         for prefix in [format!("{folder}{id}/"), format!("{folder}data/{id}-")] {
             for file in store.files(&prefix, usize::MAX).await? {
@@ -55,12 +56,12 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    async fn export(&mut self, export: &Export) -> Result<(), Stop> {
+    async fn export(&mut self, export: &Export, moments: &Moments) -> Result<(), Stop> {
         let id = self.record.id.clone();
         let files = &self.open(&export.to.output(), "").await?;
         let manifest = export.key_of(&id, "manifest-files.json");
         let encryption = files.put(&export.key_of(&id, "_started"), Bytes::new()).await?;
-        if self.backups.tables.catalog.written_format() >= WITH_CHECKED_BACKUPS {
+        if self.bulk.catalog.written_format() >= WITH_CHECKED_BACKUPS {
             self.record.progress.encryption = encryption.map(|it| it.0.to_owned());
         }
         let mut lines = Vec::new();
@@ -68,14 +69,14 @@ impl Attempt<'_> {
             let (_, stored) = files.get(&manifest, 0..u64::MAX >> 1).await?;
             lines = plan::recorded_lines(&stored, &self.record.progress);
         }
-        let parts = self.choose_objects(export).await?;
+        let parts = self.choose_objects(export, moments).await?;
         match export.parquet {
             None => self.write_json(export, &parts, files, &mut lines).await?,
             Some(_) => Box::pin(self.write_parquet(export, &parts, files, &mut lines)).await?,
         }
         self.check_files(export, files, &lines).await?;
         let summary =
-            export.summary(&self.record, self.backups.clock.wall_ms()).to_string().into_bytes();
+            export.summary(&self.record, self.bulk.clock.wall_ms()).to_string().into_bytes();
         for (name, contents) in [("manifest-files", &lines), ("manifest-summary", &summary)] {
             let sum = STANDARD.encode(Md5::digest(contents));
             files.put(&export.key_of(&id, &format!("{name}.md5")), sum.into()).await?;
@@ -91,7 +92,7 @@ impl Attempt<'_> {
         files: &JobFiles<'_>,
         lines: &mut Vec<u8>,
     ) -> Result<(), Stop> {
-        let (store, id) = (self.backups.store()?, self.record.id.clone());
+        let (store, id) = (self.bulk.store.get()?, self.record.id.clone());
         let file_bytes = stator_machine::simulated().map_or(FILE_BYTES, |_| SIMULATED_FILE_BYTES);
         let mut converter = Converter::default();
         while let Step::Write { part, after } =
@@ -153,12 +154,15 @@ impl Attempt<'_> {
     }
 
     /// Waits until the store has the moments, and chooses their objects.
-    async fn choose_objects(&mut self, export: &Export) -> Result<Vec<Part>, Stop> {
+    async fn choose_objects(
+        &mut self,
+        export: &Export,
+        moments: &Moments,
+    ) -> Result<Vec<Part>, Stop> {
         let (table, begun) = (&*self.record.table_name, Instant::now());
         loop {
-            let (source, cx) =
-                ((table, &*export.archive, export.partitions), self.backups.context());
-            match self.backups.choose_objects(source, export.moments_ms(), &cx).await? {
+            let (source, cx) = ((table, &*export.archive, export.partitions), self.context());
+            match moments.choose_objects(source, export.moments_ms(), &cx).await? {
                 MomentObjects::Ready(parts) => return Ok(parts),
                 MomentObjects::Lost(why) => return Err(Stop::failed("InvalidExportTime", why)),
                 MomentObjects::Pending(Some(why)) => return Err(Stop::Store(why)),

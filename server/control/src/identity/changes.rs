@@ -120,7 +120,7 @@ impl AccessControl {
 
     async fn refresh_all(&self, cx: &CallContext) -> Vec<u64> {
         let others = self.call_others(RefreshAccessRequest::default());
-        let uploaded = self.backups.tables.await_access_upload(cx);
+        let uploaded = self.tables.await_access_upload(cx);
         let (here, mut late, ()) = tokio::join!(biased; self.refresh(cx), others, uploaded);
         if here.is_err() {
             late.extend(self.peers.as_ref().map(|peers| peers.identity().node.0));

@@ -25,14 +25,18 @@ use stator_server_data::peers::Peers;
 use stator_server_data::permissions::Permissions;
 use stator_server_data::serve::Service;
 
-use crate::backups::Backups;
+use crate::backups::{BackupCatalog, BackupParts, BackupSources, StoreAccess};
 use crate::jobs::Task;
 use crate::membership::Membership;
+use crate::tables::TableOperations;
 
 /// An [`Authenticator`], with the operations that change its keys and certificates.
 pub struct AccessControl {
     authenticator: Authenticator,
-    backups: Arc<Backups>,
+    backup_catalog: Arc<BackupCatalog>,
+    backup_store: Arc<StoreAccess>,
+    backup_sources: Arc<BackupSources>,
+    tables: Arc<TableOperations>,
     peers: Option<Arc<Peers>>,
     service: Arc<Service>,
     dir: Option<Arc<DataDir>>,
@@ -48,7 +52,7 @@ impl Deref for AccessControl {
 }
 
 impl AccessControl {
-    pub fn new(node: &Membership, backups: Arc<Backups>, audit: Option<AuditLog>) -> Arc<Self> {
+    pub fn new(node: &Membership, backups: &BackupParts, audit: Option<AuditLog>) -> Arc<Self> {
         if let Some((audit, file)) = audit.as_ref().zip(node.config.audit_log.as_ref()) {
             audit.space.watch(file.metadata(), &node.config.data_dir, &node.resources.disk_space);
         }
@@ -56,7 +60,10 @@ impl AccessControl {
         let security = node.status.security.clone();
         Arc::new(Self {
             authenticator: Authenticator::new(node.service.clone(), security, permissions, audit),
-            backups,
+            backup_catalog: backups.catalog.clone(),
+            backup_store: backups.store.clone(),
+            backup_sources: backups.sources.clone(),
+            tables: backups.tables.clone(),
             peers: node.peers.clone(),
             service: node.service.clone(),
             dir: node.dir.clone(),

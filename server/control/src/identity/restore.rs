@@ -94,8 +94,8 @@ impl AccessControl {
         request: &RestoreStoredSettings,
         cx: &CallContext,
     ) -> Result<Answer> {
-        let folder = self.backups.folder_at(&request.store_url, cx).await?;
-        self.backups.await_sources(cx).await?;
+        let folder = self.backup_sources.folder_at(&request.store_url, cx).await?;
+        self.backup_catalog.await_sources(cx).await?;
         let mut answer = Answer::default();
         let stored = self.read_settings(&folder, cx).await.unwrap_or_else(|error| {
             answer.problems.push(error.message().to_owned());
@@ -148,12 +148,12 @@ impl AccessControl {
         cx: &CallContext,
     ) -> Result<Option<(ClusterSettings, bool)>> {
         let read = async {
-            match self.backups.stored_settings(folder.store(), &folder.name).await {
+            match self.backup_sources.stored_settings(folder.store(), &folder.name).await {
                 Err(StoreError::Missing(_)) => Ok(None),
                 read => read.map(Some),
             }
         };
-        self.backups.in_time_at(folder.store().url(), cx, read).await
+        self.backup_store.in_time_at(folder.store().url(), cx, read).await
     }
 
     /// The revocations in the store's other folders that have this cluster's secret. So an older
@@ -167,7 +167,7 @@ impl AccessControl {
         let mut others = folder.store().folders(names::ROOT).await?;
         others.retain(|cluster| *cluster != folder.name);
         for cluster in others {
-            match self.backups.stored_settings(folder.store(), &cluster).await {
+            match self.backup_sources.stored_settings(folder.store(), &cluster).await {
                 Ok((settings, true)) => all.extend(settings.revoked),
                 Ok((_, false)) | Err(StoreError::Missing(_)) => {}
                 Err(error) => problems.push(format!(
@@ -189,7 +189,7 @@ impl AccessControl {
     ) -> Result<bool> {
         let records = self.service.records(cx);
         let others = self.revoked_in_store(folder, &mut answer.problems);
-        let others = self.backups.in_time_at(folder.store().url(), cx, others).await?;
+        let others = self.backup_store.in_time_at(folder.store().url(), cx, others).await?;
         let known = BTreeSet::from_iter(records.revoked().await?);
         let all = revoked.iter().chain(&others);
         let mut new: BTreeSet<_> = all.filter_map(|it| Certificate::parse_serial(it)).collect();
@@ -224,7 +224,7 @@ impl AccessControl {
         answer: &mut Answer,
         cx: &CallContext,
     ) -> Result<()> {
-        if cluster == self.backups.cluster_folder(cx).await? {
+        if cluster == self.backup_catalog.cluster_folder(cx).await? {
             return Ok(());
         }
         if settings.requires_tls
@@ -234,7 +234,7 @@ impl AccessControl {
             answer.problems.push(format!("the cluster does not require TLS: {}", error.message()));
         }
         let first = RestoredSettings { cluster: cluster.to_owned(), ..Default::default() };
-        let last = self.backups.read(RestoredSettings::KIND, cx).await?;
+        let last = self.backup_catalog.read(RestoredSettings::KIND, cx).await?;
         let Stored(mut restored, revision) = last.unwrap_or(Stored(first, 0));
         if restored.cluster != cluster {
             let why = format!("this cluster has the settings and keys of {}", restored.cluster);
@@ -243,11 +243,11 @@ impl AccessControl {
         }
         if let Some(copies) = settings.copies.filter(|it| Some(*it) != restored.copies) {
             let request = v1::SetClusterCopiesRequest { copies: copies.into() };
-            self.backups.tables.set_cluster_copies(request, cx).await?;
+            self.tables.set_cluster_copies(request, cx).await?;
         }
         if settings.strict_zones && !restored.strict_zones {
             // The keys are restored even with too few zones. The CLI of 0.1.3 matches this prefix.
-            match self.backups.tables.store_strict_zones(true, cx).await {
+            match self.tables.store_strict_zones(true, cx).await {
                 Ok(()) => restored.strict_zones = true,
                 Err(why) => {
                     answer.lacks_strict_zones = true;
@@ -264,7 +264,7 @@ impl AccessControl {
         if self.security.is_some() {
             self.restore_keys(settings, &mut restored, answer, cx).await?;
         }
-        self.backups.write(&Stored(restored, revision), cx).await.map(drop)
+        self.backup_catalog.write(&Stored(restored, revision), cx).await.map(drop)
     }
 
     async fn restore_keys(

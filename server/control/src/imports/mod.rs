@@ -1,7 +1,8 @@
 //! Writes the items of files into a table: an *import* into a new one, and a *bulk put* into one that
 //! is in use.
 //!
-//! `input` reads the files. `positions` stores which exports `stator load` has loaded.
+//! [`Imports`] answers the requests, in `operations`. `input` reads the files, and `run` writes
+//! their items. `positions` stores which exports `stator load` has loaded.
 
 mod input;
 mod operations;
@@ -9,4 +10,30 @@ mod plan;
 mod positions;
 mod run;
 
+use std::sync::Arc;
+
+use stator_server_data::serve::Service;
+
 pub use self::operations::StartBulkPutItems;
+use crate::backups::{BackupCatalog, BackupParts};
+use crate::bulk::BulkJobs;
+use crate::tables::TableOperations;
+
+/// Starts and describes imports, and starts bulk puts.
+pub struct Imports {
+    bulk: Arc<BulkJobs>,
+    catalog: Arc<BackupCatalog>,
+    tables: Arc<TableOperations>,
+    service: Arc<Service>,
+}
+
+impl Imports {
+    pub fn new(parts: &BackupParts, bulk: Arc<BulkJobs>) -> Arc<Self> {
+        Arc::new(Self {
+            bulk,
+            catalog: parts.catalog.clone(),
+            tables: parts.tables.clone(),
+            service: parts.tables.service.clone(),
+        })
+    }
+}

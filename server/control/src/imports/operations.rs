@@ -17,7 +17,7 @@ use stator_model::api::{
 use stator_proto::json::definitions::table_parameters;
 use stator_server_data::context::CallContext;
 
-use crate::backups::Backups;
+use super::Imports;
 use crate::backups::record::{Stored, invalid_json};
 use crate::bulk::{BulkRecord, Csv, Input, JobKind, JobOrigin, JobPage, JobQuery, Location, Work};
 
@@ -28,13 +28,15 @@ pub struct StartBulkPutItems {
     pub input: Input,
 }
 
-impl Backups {
+impl Imports {
     pub fn describe_import<'a>(
         &'a self,
         request: &'a DescribeImport,
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Result<BulkRecord>> {
-        Box::pin(async move { Ok(self.find_bulk_job(JobKind::IMPORT, &request.arn, cx).await?.0) })
+        Box::pin(
+            async move { Ok(self.bulk.find_bulk_job(JobKind::IMPORT, &request.arn, cx).await?.0) },
+        )
     }
 
     pub fn list_imports<'a>(
@@ -46,7 +48,7 @@ impl Backups {
             let (table_name, next_token) =
                 (request.table_name.as_deref(), request.next_token.as_deref());
             let query = JobQuery { table_name, limit: request.limit, next_token };
-            self.list_bulk_jobs(JobKind::IMPORT, query, cx).await
+            self.bulk.list_bulk_jobs(JobKind::IMPORT, query, cx).await
         })
     }
 
@@ -63,7 +65,7 @@ impl Backups {
                 Some((origin, options)) => (origin, Some(options)),
                 None => (JobOrigin::typed(&request.table.table_name, parameters(request))?, None),
             };
-            if let Some(earlier) = self.earlier_bulk_job(JobKind::IMPORT, &origin, cx).await? {
+            if let Some(earlier) = self.bulk.earlier_bulk_job(JobKind::IMPORT, &origin, cx).await? {
                 return Ok(earlier);
             }
             let from = Location { bucket: request.bucket.clone(), prefix: request.prefix.clone() };
@@ -72,14 +74,14 @@ impl Backups {
             let csv = (request.format == ImportFormat::Csv)
                 .then(|| Csv { separator, header: request.csv_header.clone() });
             let input = Input { from, csv, ..Input::default() };
-            let record = self.new_bulk_job(origin, 0, Work::Import(input));
+            let record = self.bulk.new_bulk_job(origin, 0, Work::Import(input));
             let job = serde_json::to_string(&record).map_err(invalid_json)?;
             let settings =
                 |first: SettingsRecord| first.with_filling(Some(Filling { job, manifest: None }));
             let table = request.table.with_stored_indexes(&request.vector_indexes)?;
             let TableRecord { id, .. } =
                 self.tables.create_record(&table, settings, options, None, cx).await?;
-            self.store_bulk_job(BulkRecord { table_id: id, ..record }, cx).await
+            self.bulk.store_bulk_job(BulkRecord { table_id: id, ..record }, cx).await
         })
     }
 
@@ -114,7 +116,7 @@ impl Backups {
                 && (data.starts_with(&from.prefix) || from.prefix.starts_with(&data))
         };
         let mut labels = BTreeSet::new();
-        for Stored(job, _) in self.find((None, usize::MAX), is_read, cx).await? {
+        for Stored(job, _) in self.catalog.find((None, usize::MAX), is_read, cx).await? {
             let table = self.service.table_record(&job.table_name, cx).await?;
             if let Some(table) = table.filter(|it| it.created_ms <= job.started_ms) {
                 labels.extend(TablePlacement::of(&table)?.label);
@@ -138,12 +140,14 @@ impl Backups {
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Result<BulkRecord>> {
         Box::pin(async move {
-            if let Some(earlier) = self.earlier_bulk_job(JobKind::BULK_PUT, &origin, cx).await? {
+            if let Some(earlier) =
+                self.bulk.earlier_bulk_job(JobKind::BULK_PUT, &origin, cx).await?
+            {
                 return Ok(earlier);
             }
-            let table = self.open_table(&request.table_name, cx).await?;
+            let table = self.catalog.open_table(&request.table_name, cx).await?;
             let work = Work::BulkPut(request.input.clone());
-            self.store_bulk_job(self.new_bulk_job(origin, table.id, work), cx).await
+            self.bulk.store_bulk_job(self.bulk.new_bulk_job(origin, table.id, work), cx).await
         })
     }
 }

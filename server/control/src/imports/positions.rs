@@ -12,7 +12,7 @@ use stator_server_data::context::CallContext;
 use stator_server_data::errors::unavailable;
 use stator_server_data::formats::WITH_CHECKED_BACKUPS;
 
-use crate::backups::Backups;
+use super::Imports;
 use crate::backups::record::{Record, Stored};
 
 const FORMAT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -32,7 +32,7 @@ impl Record for ExportPosition {
     }
 }
 
-impl Backups {
+impl Imports {
     pub fn track_exports<'a>(
         &'a self,
         request: TrackExportsRequest,
@@ -45,7 +45,7 @@ impl Backups {
                 return Err(Error::new(ErrorKind::UnknownOperation, text));
             }
             let table_id = self.tables.existing_table(&request.table_name, cx).await?.id;
-            let old = self.read::<ExportPosition>(&table_id.to_string(), cx).await?;
+            let old = self.catalog.read::<ExportPosition>(&table_id.to_string(), cx).await?;
             let Some(position) = request.position else {
                 let position = old.map(|it| it.0.position).unwrap_or_default();
                 return Ok(TrackExportsResponse { position });
@@ -58,7 +58,7 @@ impl Backups {
                 self.remove_unused_positions(cx).await?;
             }
             let new = Stored(ExportPosition { table_id, position }, old.map_or(0, |it| it.1));
-            match self.write(&new, cx).await? {
+            match self.catalog.write(&new, cx).await? {
                 true => Ok(TrackExportsResponse { position: new.0.position }),
                 false => Err(unavailable("Another load of exports writes to this table")),
             }
@@ -67,11 +67,11 @@ impl Backups {
 
     /// Removes the records of deleted tables. This bounds their number by that of the tables.
     async fn remove_unused_positions(&self, cx: &CallContext) -> Result<()> {
-        let all = self.all::<ExportPosition>(cx).await?;
+        let all = self.catalog.all::<ExportPosition>(cx).await?;
         let tables: BTreeSet<_> =
             self.service.read_tables(cx, |tables| tables.all().map(|it| it.id).collect()).await?;
         for unused in all.iter().filter(|it| !tables.contains(&it.0.table_id)) {
-            self.remove(unused, cx).await?;
+            self.catalog.remove(unused, cx).await?;
         }
         Ok(())
     }

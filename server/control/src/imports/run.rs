@@ -21,7 +21,7 @@ use stator_server_data::snapshots::pace::Pace;
 use tokio::time::Instant;
 
 use super::input::{self, Portion};
-use super::plan;
+use super::{Imports, plan};
 use crate::bulk::{
     Attempt, BulkRecord, Csv, Input, JobFiles, Location, OBJECTS_MAX, POLL_INTERVAL, State, Stop,
     Work,
@@ -36,7 +36,7 @@ const SAVE_EVERY: Duration = Duration::from_millis(500);
 impl Attempt<'_> {
     /// Fills the new table, and opens it. If the objects cannot be read, it deletes the table.
     /// Either is complete when it returns the job's end.
-    pub async fn import(&mut self, load: &Input) -> Result<(), Stop> {
+    pub async fn import(&mut self, load: &Input, imports: &Imports) -> Result<(), Stop> {
         let filled = match self.record.progress.final_state.clone() {
             Some(state) => Err(Stop::End(*state)),
             None => self.fill_table(load).await,
@@ -49,8 +49,8 @@ impl Attempt<'_> {
             }
             paused => return paused,
         };
-        let (name, cx) = (&self.record.table_name, self.backups.context());
-        self.backups.tables.invalidate_everywhere(name, &cx).await;
+        let (name, cx) = (&self.record.table_name, self.context());
+        imports.tables.invalidate_everywhere(name, &cx).await;
         ended
     }
 
@@ -70,14 +70,14 @@ impl Attempt<'_> {
     /// Deletes the job's table, and waits until its name is free.
     async fn delete_table(&mut self, state: &State) -> Result<(), Stop> {
         // Without this, the next leader would only know that the table was deleted.
-        if self.backups.records_bulk_details() && self.record.progress.final_state.is_none() {
+        if self.bulk.records_bulk_details() && self.record.progress.final_state.is_none() {
             self.record.progress.final_state = Some(Box::new(state.clone()));
             self.save().await?;
         }
         self.release_permit();
         let (name, id) = (&self.record.table_name, self.record.table_id);
         loop {
-            let found = self.backups.service.table_record(name, &self.backups.context()).await?;
+            let found = self.bulk.service.table_record(name, &self.context()).await?;
             let Some(table) = plan::doomed_table(found, id) else { return Ok(()) };
             if table.status != TableStatus::Deleting {
                 let deleting = TableRecord { status: TableStatus::Deleting, ..table.clone() };
@@ -88,7 +88,7 @@ impl Attempt<'_> {
     }
 
     async fn change_table(&self, old: &TableRecord, new: &TableRecord) -> Result<(), Stop> {
-        match self.backups.service.records(&self.backups.context()).change(old, new).await? {
+        match self.bulk.service.records(&self.context()).change(old, new).await? {
             true => Ok(()),
             false => Err(unavailable("the table has changed").into()),
         }
@@ -98,7 +98,7 @@ impl Attempt<'_> {
     async fn ready_table(&self) -> Result<TableRecord, Stop> {
         let (name, id) = (&self.record.table_name, self.record.table_id);
         loop {
-            let table = self.backups.service.table_record(name, &self.backups.context()).await?;
+            let table = self.bulk.service.table_record(name, &self.context()).await?;
             match plan::ready_table(table, id)? {
                 Some(table) => return Ok(table),
                 None => tokio::time::sleep(POLL_INTERVAL).await,
@@ -276,9 +276,9 @@ impl Attempt<'_> {
             |request_items| Request::from(BatchWriteItem { request_items, ..Default::default() });
         let mut request = request_for([(name.clone(), puts.collect())].into());
         loop {
-            let cx = self.backups.context().with_pins();
+            let cx = self.context().with_pins();
             cx.pin_table(name, self.record.table_id);
-            let answer = self.backups.service.perform_request(&request, &cx).await;
+            let answer = self.bulk.service.perform_request(&request, &cx).await;
             match answer.and_then(answer_of::<BatchWriteItem>) {
                 Ok(answer) if answer.unprocessed_items.is_empty() => return Ok(None),
                 Ok(answer) => request = request_for(answer.unprocessed_items),
@@ -296,8 +296,7 @@ impl Attempt<'_> {
 
     async fn check_still_wanted(&self) -> Result<(), Stop> {
         self.ready_table().await?;
-        let stored =
-            self.backups.read::<BulkRecord>(&self.record.id, &self.backups.context()).await?;
+        let stored = self.bulk.catalog.read::<BulkRecord>(&self.record.id, &self.context()).await?;
         match stored.is_some_and(|stored| stored.0.state == State::Running) {
             true => Ok(()),
             false => Err(Stop::End(State::Cancelled)),

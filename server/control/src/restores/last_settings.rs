@@ -20,10 +20,11 @@ use stator_model::{Error, Result};
 use stator_server_data::context::CallContext;
 use stator_server_data::formats::WITH_TABLE_SETTINGS;
 
+use super::Restores;
 use super::operations::{Source, describe};
 use crate::backups::settings::tables::SavedTable;
+use crate::backups::show_time;
 use crate::backups::sources::ClusterFolder;
-use crate::backups::{Backups, show_time};
 use crate::jobs::records::restore::RestoreRecord;
 use crate::status::abandoned::origin_of;
 
@@ -146,7 +147,7 @@ impl Source {
     }
 }
 
-impl Backups {
+impl Restores {
     async fn last_settings(
         &self,
         folder: &ClusterFolder,
@@ -155,12 +156,12 @@ impl Backups {
     ) -> Result<LastSettings> {
         let table = &source.table;
         let read = async {
-            match self.stored_settings(folder.store(), &folder.name).await {
+            match self.sources.stored_settings(folder.store(), &folder.name).await {
                 Err(error) if error.is_temporary() => Err(error),
                 read => Ok(read),
             }
         };
-        let (all, is_signed) = match self.in_time_at(folder.store().url(), cx, read).await? {
+        let (all, is_signed) = match self.store.in_time_at(folder.store().url(), cx, read).await? {
             Ok((settings, is_signed)) => (settings.table_settings, is_signed),
             Err(StoreError::Missing(_)) => (None, false),
             Err(error) => return Ok(LastSettings::Unreadable(error.to_string())),
@@ -193,7 +194,7 @@ impl Backups {
             return Ok((source.without_settings(), Vec::new()));
         }
         if !matches!(last, LastSettings::NotSaved)
-            && !self.reaches_format(WITH_TABLE_SETTINGS, cx).await
+            && !self.catalog.reaches_format(WITH_TABLE_SETTINGS, cx).await
         {
             if !matches!(last, LastSettings::Unreadable(_)) {
                 return Err(Error::validation(

@@ -19,11 +19,10 @@ use stator_model::{Error, ErrorKind, Result};
 use stator_server_data::context::CallContext;
 use stator_storage::partition::archive::TEXT_BYTES_MAX;
 
+use super::Restores;
 use super::last_settings::add_paused_triggers;
 use crate::backups::record::{ArchiveRecord, BackupRecord, Definition, Stored, invalid_json};
-use crate::backups::{
-    Backups, SMALL_ITEMS_MAX, in_use, pitr_not_enabled, show_time, table_not_found,
-};
+use crate::backups::{SMALL_ITEMS_MAX, in_use, pitr_not_enabled, show_time, table_not_found};
 use crate::jobs::records::restore::RestoreRecord;
 use crate::status::backups::Window;
 
@@ -127,7 +126,7 @@ impl Source {
     }
 }
 
-impl Backups {
+impl Restores {
     pub fn restore_table_from_backup<'a>(
         &'a self,
         request: &'a RestoreTableFromBackup,
@@ -135,9 +134,9 @@ impl Backups {
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Result<RestoreAnswer>> {
         Box::pin(async move {
-            let backup = self.available_backup(&request.backup_arn, cx).await?;
-            let manifest =
-                names::backup(&self.cluster_folder(cx).await?, &backup.table.name, &backup.id);
+            let backup = self.catalog.available_backup(&request.backup_arn, cx).await?;
+            let cluster = self.catalog.cluster_folder(cx).await?;
+            let manifest = names::backup(&cluster, &backup.table.name, &backup.id);
             let mut source = Source::of_backup(&backup, manifest)?.without_settings();
             let current = self.service.table_record(&backup.table.name, cx).await?;
             if let Some(current) = current.filter(|it| it.created_ms == source.table.created_ms) {
@@ -148,7 +147,7 @@ impl Backups {
             }
             let start =
                 self.restore(source, &request.target_table_name, request.allows_partial, cx);
-            self.holding(&request.backup_arn, cx, Box::pin(start)).await
+            self.catalog.holding(&request.backup_arn, cx, Box::pin(start)).await
         })
     }
 
@@ -179,7 +178,7 @@ impl Backups {
         let table = self.service.table_record(name, cx).await?.filter(TableRecord::is_open);
         if let Some(table) = &table
             && let Some(archive) = &table.settings.archive
-            && let Some((_, window, progress)) = self.pitr_of(table, cx).await?
+            && let Some((_, window, progress)) = self.moments.pitr_of(table, cx).await?
         {
             let moment_ms = moment_ms.unwrap_or(window.latest_ms);
             refusal = refusal_of(moment_ms, window, progress.is_in_gap(moment_ms));
@@ -195,7 +194,8 @@ impl Backups {
             it.status == TableStatus::Deleting || moment_ms.is_some_and(|ms| ms < it.created_ms)
         });
         let is_deleted = |it: &ArchiveRecord| is_earlier && it.table.name == name;
-        for Stored(archive, _) in self.find((None, usize::MAX), is_deleted, cx).await?.iter().rev()
+        for Stored(archive, _) in
+            self.catalog.find((None, usize::MAX), is_deleted, cx).await?.iter().rev()
         {
             let Some(window) = archive.window_after_deletion(self.clock.wall_ms()) else {
                 continue;
@@ -223,11 +223,11 @@ impl Backups {
     ) -> Result<RestoreAnswer> {
         let Source { table, mut job, partitions, manifest, withheld, .. } = source;
         if allows_partial {
-            self.await_sources(cx).await?;
+            self.catalog.await_sources(cx).await?;
             job.allows_partial = true;
         }
         if manifest.as_deref().is_none_or(|it| Locator::parse(it).store.is_none()) {
-            self.store()?;
+            self.store.get()?;
         }
         self.service.await_format("Backups", cx).await?;
         self.check_restore(&job, target, cx).await?;
@@ -242,9 +242,9 @@ impl Backups {
             global_indexes: global.into_iter().map(|it| it.index).collect(),
         };
         let create = create.with_stored_indexes(&vector)?;
-        let warning = self.shift_of(&job, manifest.as_deref(), cx).await?;
+        let warning = self.shifts.shift_of(&job, manifest.as_deref(), cx).await?;
         if let Some(why) = &warning {
-            self.report_shift(&format!("the restored table {target}"), why, cx).await?;
+            self.shifts.report_shift(&format!("the restored table {target}"), why, cx).await?;
         }
         let filling = Filling { job: serde_json::to_string(&job).map_err(invalid_json)?, manifest };
         let settings = |first: SettingsRecord| SettingsRecord {
@@ -290,7 +290,7 @@ impl Backups {
             };
             return Err(Error::new(ErrorKind::ResourceInUse, text).with_code(code));
         }
-        let running = self.restores(cx).await?;
+        let running = self.catalog.running_restores(cx).await?;
         if let Some(arn) = &job.backup_arn
             && running.iter().any(|other| other.backup_arn == job.backup_arn)
         {

@@ -12,17 +12,18 @@ use stator_model::error::ErrorCode;
 use stator_model::schema::TableStatus;
 use stator_server_data::context::CallContext;
 
+use super::Restores;
 use super::operations::failure_id;
 use super::plan::{self, End, Step};
 use crate::backups::record::partition_count;
-use crate::backups::{Backups, MomentObjects};
+use crate::backups::{MomentObjects, begin_archive};
 use crate::jobs::records::restore::RestoreRecord;
 use crate::jobs::{self, CATALOG_TIMEOUT, Job};
 
 /// A restore may wait for the first copy of its source.
 const FIRST_COPY_TIME_MAX: Duration = Duration::from_secs(6 * 3600);
 
-pub struct RestoreJob(pub Arc<Backups>);
+pub struct RestoreJob(pub Arc<Restores>);
 
 impl Job for RestoreJob {
     type Record = (RestoreRecord, Arc<TableRecord>);
@@ -35,16 +36,17 @@ impl Job for RestoreJob {
     }
 
     async fn step(&self, (job, table): Self::Record, (): &mut ()) -> Result<bool> {
-        let (backups, table) = (&*self.0, &*table);
+        let (restores, table) = (&*self.0, &*table);
         let Some(filling) = &table.settings.filling else { return Ok(true) };
         let Some(step) = plan::next_step(table, filling) else { return Ok(false) };
-        let cx = backups.service.background_context(CATALOG_TIMEOUT);
-        let manifest = names::job(&backups.cluster_folder(&cx).await?, &table.id.to_string());
-        let run = RestoreRun { backups, table, filling, job, manifest };
+        let cx = restores.service.background_context(CATALOG_TIMEOUT);
+        let manifest =
+            names::job(&restores.catalog.cluster_folder(&cx).await?, &table.id.to_string());
+        let run = RestoreRun { restores, table, filling, job, manifest };
         match step {
             Step::ChooseObjects => run.choose_objects().await?,
             Step::CheckEnd => run.check_end().await?,
-            Step::DeleteManifest => drop(backups.store()?.delete(&run.manifest).await),
+            Step::DeleteManifest => drop(restores.store.get()?.delete(&run.manifest).await),
         }
         Ok(step == Step::DeleteManifest)
     }
@@ -65,7 +67,7 @@ impl Job for RestoreJob {
 }
 
 struct RestoreRun<'a> {
-    backups: &'a Backups,
+    restores: &'a Restores,
     table: &'a TableRecord,
     filling: &'a Filling,
     job: RestoreRecord,
@@ -75,43 +77,44 @@ struct RestoreRun<'a> {
 
 impl RestoreRun<'_> {
     fn context(&self) -> CallContext {
-        self.backups.service.background_context(CATALOG_TIMEOUT)
+        self.restores.service.background_context(CATALOG_TIMEOUT)
     }
 
     async fn change(&self, new: TableRecord) -> Result<bool> {
-        jobs::change(&self.backups.service, self.table, new).await
+        jobs::change(&self.restores.service, self.table, new).await
     }
 
     async fn report(&self, what: String) -> Result<()> {
         let text = format!("the restore of the table {} {what}", self.table.name);
-        self.backups.report(&failure_id(&self.table.name), text, &self.context()).await
+        self.restores.catalog.report(&failure_id(&self.table.name), text, &self.context()).await
     }
 
     async fn choose_objects(&self) -> Result<()> {
-        let Self { backups, table, job, .. } = self;
+        let Self { restores, table, job, .. } = self;
         let (name, moment_ms) = (job.archive.clone(), job.moment_ms);
         let by_partitions = Locator { store: None, name, moment_ms: Some(moment_ms) }.to_string();
         let source = (&*job.source_name, &*job.archive, partition_count(table));
-        let locator = match backups.choose_objects(source, [moment_ms; 2], &self.context()).await? {
-            MomentObjects::Pending(_) => return Ok(()),
-            MomentObjects::Lost(_) if job.allows_partial => by_partitions,
-            MomentObjects::Lost(why) => return self.fail(&why).await,
-            MomentObjects::Ready(parts) => {
-                let manifest = Manifest { moment_ms, about: Default::default(), parts };
-                match manifest.put(backups.store()?, &self.manifest).await {
-                    Ok(()) => self.manifest.clone(),
-                    Err(_) if backups.knows_sources() => by_partitions,
-                    Err(error) => return Err(backups.store_failed(error)),
+        let locator =
+            match restores.moments.choose_objects(source, [moment_ms; 2], &self.context()).await? {
+                MomentObjects::Pending(_) => return Ok(()),
+                MomentObjects::Lost(_) if job.allows_partial => by_partitions,
+                MomentObjects::Lost(why) => return self.fail(&why).await,
+                MomentObjects::Ready(parts) => {
+                    let manifest = Manifest { moment_ms, about: Default::default(), parts };
+                    match manifest.put(restores.store.get()?, &self.manifest).await {
+                        Ok(()) => self.manifest.clone(),
+                        Err(_) if restores.catalog.knows_sources() => by_partitions,
+                        Err(error) => return Err(restores.store.failed(error)),
+                    }
                 }
-            }
-        };
+            };
         let filling = Filling { manifest: Some(locator), ..self.filling.clone() };
         let settings = table.settings.with_filling(Some(filling));
         self.change(TableRecord { settings, ..self.table.clone() }).await.map(drop)
     }
 
     async fn check_end(&self) -> Result<()> {
-        let partitions = self.backups.status.progress_of(self.table).await.partitions;
+        let partitions = self.restores.status.progress_of(self.table).await.partitions;
         match plan::end(&partitions, self.job.allows_partial) {
             None => Ok(()),
             Some(End::Open { loss }) => self.open(loss).await,
@@ -120,11 +123,12 @@ impl RestoreRun<'_> {
     }
 
     async fn open(&self, loss: Option<String>) -> Result<()> {
-        let Self { backups, table, job, .. } = self;
+        let Self { restores, table, job, .. } = self;
         let (mut settings, is_whole) = (table.settings.with_filling(None), loss.is_none());
         if let Some(days) = job.recovery_days {
-            let recovery = Some(Recovery { days, since_ms: backups.clock.wall_ms() });
-            match backups.begin_archive(table, &self.context()).await {
+            let recovery = Some(Recovery { days, since_ms: restores.clock.wall_ms() });
+            let Restores { tables, catalog, store, .. } = restores;
+            match begin_archive(table, tables, catalog, store, &self.context()).await {
                 Ok(archive) => settings.archive = Some(ArchiveSetting { recovery, ..archive }),
                 Err(error) if error.code() == Some(ErrorCode::BackupStoreUnavailable) => {
                     let why = error.message();
@@ -134,14 +138,14 @@ impl RestoreRun<'_> {
             }
         }
         if let Some(loss) = &loss {
-            backups.request_scan(&job.archive, loss, &self.context()).await?;
+            restores.checks.request_scan(&job.archive, loss, &self.context()).await?;
             self.report(format!("is partial: {loss}")).await?;
         }
         // This node may not have read the format yet for which the request has waited.
-        let is_known = backups.knows_sources() || job.allows_partial || job.is_successor;
+        let is_known = restores.catalog.knows_sources() || job.allows_partial || job.is_successor;
         settings.restored = is_known.then(|| Restored { loss, ..job.origin() });
         if self.change(TableRecord { settings, ..self.table.clone() }).await? {
-            backups.metrics.backups.restores[usize::from(!is_whole)].inc();
+            restores.metrics.backups.restores[usize::from(!is_whole)].inc();
             if is_whole {
                 tracing::info!(
                     table = table.name,
@@ -150,7 +154,7 @@ impl RestoreRun<'_> {
                 );
             }
             if self.filling.manifest.as_ref() == Some(&self.manifest) {
-                drop(backups.store()?.delete(&self.manifest).await);
+                drop(restores.store.get()?.delete(&self.manifest).await);
             }
         }
         Ok(())
@@ -158,10 +162,10 @@ impl RestoreRun<'_> {
 
     /// Deletes the table, so that it never looks complete.
     async fn fail(&self, why: &str) -> Result<()> {
-        self.backups.request_scan(&self.job.archive, why, &self.context()).await?;
+        self.restores.checks.request_scan(&self.job.archive, why, &self.context()).await?;
         self.report(format!("has failed: {why}")).await?;
         if self.change(TableRecord { status: TableStatus::Deleting, ..self.table.clone() }).await? {
-            self.backups.metrics.backups.restores[1].inc();
+            self.restores.metrics.backups.restores[1].inc();
         }
         Ok(())
     }

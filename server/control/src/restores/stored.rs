@@ -11,11 +11,12 @@ use stator_model::{Error, ErrorKind, Result};
 use stator_server_data::context::CallContext;
 use tokio::time::Instant;
 
+use super::Restores;
 use super::operations::{Source, refusal_of};
 use crate::backups::moments::whole_layout;
 use crate::backups::record::{ArchiveRecord, BackupRecord, Definition};
 use crate::backups::sources::{ClusterFolder, PAGE_TIME};
-use crate::backups::{Backups, show_time, store_error, table_not_found};
+use crate::backups::{show_time, store_error, table_not_found};
 use crate::status::backups::{Window, period_start_ms};
 
 /// What the store has of a table with recovery.
@@ -28,13 +29,13 @@ struct StoredPitr {
     break_in_history: Option<StoreError>,
 }
 
-impl Backups {
+impl Restores {
     pub(crate) async fn list_stored_tables(
         &self,
         request: &ListStoredTables,
         cx: &CallContext,
     ) -> Result<ListStoredTablesAnswer> {
-        let folder = self.folder_at(&request.store_url, cx).await?;
+        let folder = self.sources.folder_at(&request.store_url, cx).await?;
         let page = async {
             let (mut names, mut answer) = (BTreeSet::new(), ListStoredTablesAnswer::default());
             names.extend(folder.names_in(&names::descriptions_of(&folder.name, "")).await?);
@@ -50,7 +51,7 @@ impl Backups {
             }
             Ok(answer)
         };
-        self.in_time_at(folder.store().url(), cx, page).await
+        self.store.in_time_at(folder.store().url(), cx, page).await
     }
 
     pub(crate) async fn restore_stored_table(
@@ -58,7 +59,7 @@ impl Backups {
         request: &RestoreStoredTable,
         cx: &CallContext,
     ) -> Result<RestoreDescription> {
-        let folder = self.folder_at(&request.store_url, cx).await?;
+        let folder = self.sources.folder_at(&request.store_url, cx).await?;
         if let Some(completed) = Box::pin(self.complete_withheld(&folder, request, cx)).await? {
             return Ok(completed);
         }
@@ -72,19 +73,20 @@ impl Backups {
             (source.table.settings.expires_by, source.table.settings.hides_expired) = (None, false);
         }
         if folder.source.id.is_some() {
-            self.await_sources(cx).await?;
+            self.catalog.await_sources(cx).await?;
         }
         // Otherwise the controller writes a manifest, which older nodes need.
-        if self.knows_sources() {
+        if self.catalog.knows_sources() {
             source.job.is_successor = !request.omits_settings;
             source = source.located_in(folder.source.id)?;
         }
-        let is_own = folder.source.id.is_none() && folder.name == self.cluster_folder(cx).await?;
+        let is_own =
+            folder.source.id.is_none() && folder.name == self.catalog.cluster_folder(cx).await?;
         let own_backup = source.job.backup_arn.clone().filter(|_| is_own);
         let start =
             Box::pin(self.restore(source, &request.target_table_name, request.allows_partial, cx));
         let mut description = RestoreDescription::from(match own_backup {
-            Some(arn) => self.holding(&arn, cx, start).await?,
+            Some(arn) => self.catalog.holding(&arn, cx, start).await?,
             None => start.await?,
         });
         description.notes = notes;
@@ -100,12 +102,12 @@ impl Backups {
         let (url, name) = (folder.store().url(), &request.source_table_name);
         if let Some(arn) = &request.backup_arn {
             let manifest = folder.manifest_of(arn);
-            let (backup, _) = self.in_time_at(url, cx, folder.backup(&manifest)).await?;
+            let (backup, _) = self.store.in_time_at(url, cx, folder.backup(&manifest)).await?;
             return Source::of_backup(&backup, manifest);
         }
         let limit_ms = request.moment_ms.unwrap_or(u64::MAX);
         let recovery = folder.pitr(name, limit_ms, request.allows_partial);
-        let recovery = self.in_time_at(url, cx, recovery).await.transpose();
+        let recovery = self.store.in_time_at(url, cx, recovery).await.transpose();
         let refusal = match recovery.map(|it| it?.into_source(request.moment_ms)) {
             Some(Ok(source)) => return Ok(source),
             None => None,
@@ -115,12 +117,12 @@ impl Backups {
             }
             Some(Err(error)) => Some(error),
         };
-        let backup = self.in_time_at(url, cx, folder.last_backup(name, limit_ms)).await?;
+        let backup = self.store.in_time_at(url, cx, folder.last_backup(name, limit_ms)).await?;
         match (backup, refusal) {
             (Some((backup, manifest)), _) => Source::of_backup(&backup, manifest),
             (None, Some(refusal)) => Err(refusal),
             (None, None) => {
-                let ids = self.in_time_at(url, cx, folder.backup_ids(name)).await?;
+                let ids = self.store.in_time_at(url, cx, folder.backup_ids(name)).await?;
                 let first_ms = ids.iter().find_map(|id| BackupRecord::created_ms_of(id));
                 Err(no_backup(name, first_ms))
             }

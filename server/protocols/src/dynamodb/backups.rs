@@ -10,8 +10,8 @@ use stator_model::api::{
 use stator_model::error::ErrorCode;
 use stator_model::{Error, Result};
 use stator_proto::json::definitions::vector_index;
-use stator_server_control::backups::Backups;
 use stator_server_control::backups::record::{BackupRecord, BackupState};
+use stator_server_control::parts::NodeParts;
 use stator_server_data::context::CallContext;
 
 use super::answer::without_nulls;
@@ -59,14 +59,15 @@ impl BackupCall {
     /// The operation fails.
     pub(super) async fn answer(
         &self,
-        backups: &Backups,
+        node: &NodeParts,
         region: Region<'_>,
         cx: &CallContext,
     ) -> Result<Vec<u8>, Refusal> {
-        Ok(self.run(backups, region, cx).await.map_err(refusal)?.to_string().into_bytes())
+        Ok(self.run(node, region, cx).await.map_err(refusal)?.to_string().into_bytes())
     }
 
-    async fn run(&self, backups: &Backups, region: Region<'_>, cx: &CallContext) -> Result<Value> {
+    async fn run(&self, node: &NodeParts, region: Region<'_>, cx: &CallContext) -> Result<Value> {
+        let NodeParts { backups, restores, .. } = node;
         let restore = match &self.request {
             Request::UpdateContinuousBackups(it) => {
                 return Ok(recovery(&backups.update_continuous_backups(it, cx).await?));
@@ -89,10 +90,10 @@ impl BackupCall {
                 return list(&page.records, page.last_arn.as_deref(), region);
             }
             Request::RestoreTableFromBackup(it) => {
-                backups.restore_table_from_backup(it, Some(&self.overrides), cx).await?
+                restores.restore_table_from_backup(it, Some(&self.overrides), cx).await?
             }
             Request::RestoreTableToPointInTime(it) => {
-                backups.restore_table_to_point_in_time(it, Some(&self.overrides), cx).await?
+                restores.restore_table_to_point_in_time(it, Some(&self.overrides), cx).await?
             }
             other => return Err(super::operations::refused(other.operation())),
         };

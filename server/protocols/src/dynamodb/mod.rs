@@ -274,10 +274,10 @@ impl Call {
                 Box::pin(call.answer(operation, &node.tables, client.region, cx)).await
             }
             Work::Backup(call) => {
-                return Box::pin(call.answer(&node.backups, client.region, cx)).await;
+                return Box::pin(call.answer(node, client.region, cx)).await;
             }
             Work::Bulk(call) => {
-                return Box::pin(call.answer(&node.backups, client.region, cx)).await;
+                return Box::pin(call.answer(node, client.region, cx)).await;
             }
             Work::Policy(call) => return Box::pin(call.answer(&node.tables, cx)).await,
             Work::Request(request) => match serve(request, node, cx).await {

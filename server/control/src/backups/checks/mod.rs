@@ -22,31 +22,35 @@ use stator_backup::names::{self, Name};
 use stator_backup::{Error as StoreError, Listing, Object, Store as _};
 use stator_machine::random;
 use stator_model::Result;
-use stator_server_data::config::NodeConfig;
+use stator_server_data::clock::Clock;
 use stator_server_data::context::CallContext;
 use stator_server_data::errors::unavailable;
+use stator_server_data::metrics::Metrics;
+use stator_server_data::serve::Service;
 use stator_server_data::snapshots::pace::Pace;
 
 pub(crate) use self::objects::{Depth, ObjectCheck};
-use super::Backups;
+use super::access::StoreAccess;
+use super::catalog::BackupCatalog;
 use super::record::{ArchiveRecord, BackupRecord, BackupState, Record, Stored};
+use crate::status::StatusReader;
 use crate::status::damage::{DAMAGE_KIND, DamageRecord, URGENT};
 
 /// How long a request waits for a check.
 const REQUEST_WAIT: Duration = Duration::from_secs(2);
 
-/// What the checks of a node share.
+/// Checks the archives, and keeps the records of their damage.
 pub(crate) struct Checks {
     /// The rate of the reads that somebody waits for.
-    pub(crate) pace: Arc<Pace>,
+    pub(super) pace: Arc<Pace>,
     /// Whether this process has found the description of an archive, so that it has the right store.
-    pub(crate) knows_store: AtomicBool,
-}
-
-impl Checks {
-    pub(crate) fn new(config: &NodeConfig) -> Self {
-        Self { pace: Arc::new(Pace::new(config.backup_rate.bytes())), knows_store: false.into() }
-    }
+    pub(super) knows_store: AtomicBool,
+    pub(super) catalog: Arc<BackupCatalog>,
+    pub(super) store: Arc<StoreAccess>,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) status: Arc<StatusReader>,
+    pub(super) service: Arc<Service>,
 }
 
 impl Record for DamageRecord {
@@ -64,21 +68,15 @@ pub(crate) fn rotated<T>(mut list: Vec<T>) -> Vec<T> {
     list
 }
 
-impl Backups {
-    /// Whether the cluster's format has the records of checks. An embedded database raises its
-    /// format only now.
-    pub(crate) async fn records_checks(&self) -> bool {
-        self.knows_sources()
-            || self.status.peers.is_none() && self.await_sources(&self.context()).await.is_ok()
-    }
-
+impl Checks {
     /// Whether an error is an outage in an older format, where no survey could end its warning.
     fn is_unrecorded(&self, error: &StoreError) -> bool {
-        error.is_temporary() && !self.knows_sources()
+        error.is_temporary() && !self.catalog.knows_sources()
     }
 
     pub(crate) async fn damage_of(&self, archive: &str, cx: &CallContext) -> Result<DamageRecord> {
-        Ok(self.read(archive, cx).await?.map(|Stored(record, _)| record).unwrap_or_default())
+        let stored = self.catalog.read(archive, cx).await?;
+        Ok(stored.map(|Stored(record, _)| record).unwrap_or_default())
     }
 
     /// Changes the record of an archive of this cluster, and requests a survey.
@@ -88,12 +86,12 @@ impl Backups {
         change: impl Fn(&mut DamageRecord),
         cx: &CallContext,
     ) -> Result<()> {
-        let Some(Stored(known, _)) = self.read::<ArchiveRecord>(archive, cx).await? else {
+        let Some(Stored(known, _)) = self.catalog.read::<ArchiveRecord>(archive, cx).await? else {
             return Ok(());
         };
         loop {
             let new = || Stored(DamageRecord::new(archive, &known.table.name), 0);
-            let mut record = self.read(archive, cx).await?.unwrap_or_else(new);
+            let mut record = self.catalog.read(archive, cx).await?.unwrap_or_else(new);
             change(&mut record.0);
             record.0.needs_survey = true;
             if self.store_damage(&record, cx).await? {
@@ -105,13 +103,15 @@ impl Backups {
     /// Returns false if the record has changed. During an upgrade, only a warning is stored.
     async fn store_damage(&self, record: &Stored<DamageRecord>, cx: &CallContext) -> Result<bool> {
         if record.0.is_empty() {
-            return self.remove(record, cx).await;
+            return self.catalog.remove(record, cx).await;
         }
-        if self.records_checks().await {
-            return self.write(record, cx).await;
+        if self.catalog.records_checks().await {
+            return self.catalog.write(record, cx).await;
         }
         if let Some(risk) = record.0.risks(0).into_iter().next() {
-            self.report_once(&format!("{URGENT}{}", record.0.archive), risk.text, cx).await?;
+            self.catalog
+                .report_once(&format!("{URGENT}{}", record.0.archive), risk.text, cx)
+                .await?;
         }
         Ok(true)
     }
@@ -154,10 +154,10 @@ impl Backups {
         error: &StoreError,
         cx: &CallContext,
     ) -> Result<()> {
-        let Stored(backup, revision) = self.backup(arn, cx).await?;
+        let Stored(backup, revision) = self.catalog.backup(arn, cx).await?;
         let damaged = BackupRecord { state: BackupState::Damaged(error.to_string()), ..backup };
-        if self.records_checks().await {
-            self.write(&Stored(damaged.clone(), revision), cx).await?;
+        if self.catalog.records_checks().await {
+            self.catalog.write(&Stored(damaged.clone(), revision), cx).await?;
         }
         self.report_read_error(&damaged.archive, error, cx).await
     }
@@ -176,7 +176,8 @@ impl Backups {
     /// Marks the backups whose manifests are gone, so that an answer need not wait for a survey.
     pub(crate) async fn check_manifests(&self, backups: &mut [BackupRecord], cx: &CallContext) {
         let check = async {
-            let (store, cluster) = (self.store().ok()?, &self.cluster_folder(cx).await.ok()?);
+            let (store, cluster) =
+                (self.store.get().ok()?, &self.catalog.cluster_folder(cx).await.ok()?);
             let available = backups.iter_mut().filter(|it| it.state == BackupState::Available);
             let missing = join_all(available.map(|backup| async move {
                 let manifest = names::backup(cluster, &backup.table.name, &backup.id);
@@ -199,8 +200,8 @@ impl Backups {
 
     /// Reads all runs of an archive, and requests a survey for each one that it cannot read. A run
     /// that vanishes meanwhile may be garbage, which only a survey can tell.
-    pub async fn scan(&self, archive: &str, pace: &Pace) -> Result<()> {
-        let (store, failed) = (self.store()?, |error| self.store_failed(error));
+    async fn scan(&self, archive: &str, pace: &Pace) -> Result<()> {
+        let (store, failed) = (self.store.get()?, |error| self.store.failed(error));
         for folder in rotated(store.folders(archive).await.map_err(failed)?) {
             let mut runs = Listing::read(store, &folder).await.map_err(failed)?.objects;
             runs.retain(|(name, _)| matches!(name, Name::Items { .. } | Name::Changes { .. }));
@@ -215,12 +216,12 @@ impl Backups {
                 else {
                     continue;
                 };
-                let (name, cx) = (name.below(&folder), self.context());
+                let (name, cx) = (name.below(&folder), self.catalog.context());
                 if !self.is_unrecorded(&error)
                     && !self.damage_of(archive, &cx).await?.suspects.contains(&name)
                 {
                     // During an upgrade, no survey learns of the suspect.
-                    let why = (!self.records_checks().await).then(|| error.to_string());
+                    let why = (!self.catalog.records_checks().await).then(|| error.to_string());
                     let add = |record: &mut DamageRecord| {
                         record.add_suspect(&name);
                         record.read_error = record.read_error.take().or_else(|| why.clone());

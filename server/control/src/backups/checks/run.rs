@@ -1,4 +1,4 @@
-//! Runs the checks of the backup store, and records the jumps of the clocks.
+//! Runs the checks of the backup store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,8 +9,7 @@ use stator_model::Result;
 use stator_server_data::snapshots::pace::Pace;
 use tokio::time::Instant;
 
-use crate::backups::Backups;
-use crate::backups::checks::rotated;
+use super::{Checks, rotated};
 use crate::backups::record::{ArchiveRecord, BackupRecord, Stored};
 use crate::jobs::{self, Concurrency, Job};
 use crate::status::damage::DamageRecord;
@@ -26,7 +25,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// Surveys or scans all archives, again and again.
 pub(crate) struct RoundJob {
-    pub(crate) backups: Arc<Backups>,
+    pub(crate) checks: Arc<Checks>,
     pub(crate) is_scan: bool,
     pub(crate) pace: Pace,
     /// Counts the archives that its rounds have begun.
@@ -35,21 +34,21 @@ pub(crate) struct RoundJob {
 
 impl RoundJob {
     async fn survey_all(&self, archives: Vec<String>) -> Result<()> {
-        let (backups, mut listed) = (&self.backups, BTreeMap::<_, Vec<_>>::new());
-        for backup in backups.all::<BackupRecord>(&backups.context()).await? {
+        let (checks, mut listed) = (&self.checks, BTreeMap::<_, Vec<_>>::new());
+        for backup in checks.catalog.all::<BackupRecord>(&checks.catalog.context()).await? {
             listed.entry(backup.0.archive.clone()).or_default().push(backup);
         }
         let mut is_reported = false;
         for archive in archives {
-            if !backups.service.leads_catalog() {
+            if !checks.service.leads_catalog() {
                 break;
             }
             self.visits.fetch_add(1, Relaxed);
             let listed = Some(listed.remove(&archive).unwrap_or_default());
-            match backups.survey(&archive, listed, &self.pace).await {
+            match checks.survey(&archive, listed, &self.pace).await {
                 // One record is enough for an outage of the store.
                 Ok(Some(error)) if !std::mem::replace(&mut is_reported, true) => {
-                    backups.report_read_error(&archive, &error, &backups.context()).await?;
+                    checks.report_read_error(&archive, &error, &checks.catalog.context()).await?;
                 }
                 Ok(_) => {}
                 Err(error) => tracing::debug!(archive, %error, "cannot complete a survey"),
@@ -73,11 +72,11 @@ impl Job for RoundJob {
 
     async fn step(&self, (): (), due: &mut Option<Instant>) -> Result<bool> {
         let due = due.get_or_insert_with(|| Instant::now() + Self::INTERVAL);
-        let (backups, begun) = (&self.backups, Instant::now());
+        let (checks, begun) = (&self.checks, Instant::now());
         if begun < *due {
             return Ok(false);
         }
-        let archives = backups.all::<ArchiveRecord>(&backups.context()).await?;
+        let archives = checks.catalog.all::<ArchiveRecord>(&checks.catalog.context()).await?;
         let archives: Vec<_> = archives.into_iter().map(|it| it.0.folder).collect();
         if archives.is_empty() {
             return Ok(true);
@@ -85,7 +84,7 @@ impl Job for RoundJob {
         let pause_max = if self.is_scan {
             for archive in rotated(archives) {
                 self.visits.fetch_add(1, Relaxed);
-                if let Err(error) = backups.scan(&archive, &self.pace).await {
+                if let Err(error) = checks.scan(&archive, &self.pace).await {
                     tracing::debug!(archive, %error, "cannot complete a scan");
                 }
             }
@@ -94,7 +93,7 @@ impl Job for RoundJob {
             self.survey_all(archives).await?;
             SURVEY_PAUSE_MAX
         };
-        let pause_min = PAUSE_MIN.min(backups.status.archives.options.interval);
+        let pause_min = PAUSE_MIN.min(checks.status.archives.options.interval);
         *due = Instant::now() + (begun.elapsed() * PAUSE_FACTOR).clamp(pause_min, pause_max);
         Ok(false)
     }
@@ -111,21 +110,23 @@ impl Job for RoundJob {
 
 /// Runs the checks that the records of damage request, and counts the damaged archives.
 pub(crate) struct DamageJob {
-    pub(crate) backups: Arc<Backups>,
+    pub(crate) checks: Arc<Checks>,
     pub(crate) pace: Pace,
 }
 
 impl DamageJob {
     async fn check(&self, record: &DamageRecord) -> Result<()> {
-        let (backups, archive) = (&self.backups, &record.archive);
-        if let Some(error) = backups.survey(archive, None, &self.pace).await? {
+        let (checks, archive) = (&self.checks, &record.archive);
+        if let Some(error) = checks.survey(archive, None, &self.pace).await? {
             if record.read_error.is_none() {
-                backups.report_read_error(archive, &error, &backups.context()).await?;
+                checks.report_read_error(archive, &error, &checks.catalog.context()).await?;
             }
         } else if record.needs_scan {
-            backups.scan(archive, &self.pace).await?;
-            backups.request_survey(archive, |it| it.needs_scan = false, &backups.context()).await?;
-            backups.survey(archive, None, &self.pace).await?;
+            checks.scan(archive, &self.pace).await?;
+            checks
+                .request_survey(archive, |it| it.needs_scan = false, &checks.catalog.context())
+                .await?;
+            checks.survey(archive, None, &self.pace).await?;
         }
         Ok(())
     }
@@ -141,12 +142,12 @@ impl Job for DamageJob {
     const STEP_TIME_MAX: Duration = RoundJob::STEP_TIME_MAX;
 
     async fn list(&self) -> Result<Vec<(String, Self::Record)>> {
-        let backups = &self.backups;
-        let mut records = backups.all::<DamageRecord>(&backups.context()).await?;
-        let now_ms = backups.clock.wall_ms();
+        let checks = &self.checks;
+        let mut records = checks.catalog.all::<DamageRecord>(&checks.catalog.context()).await?;
+        let now_ms = checks.clock.wall_ms();
         let damaged =
             records.iter().filter(|it| it.0.risks(now_ms).iter().any(|it| it.is_urgent)).count();
-        backups.metrics.backups.damaged.set(damaged as u64);
+        checks.metrics.backups.damaged.set(damaged as u64);
         records.retain(|Stored(it, _)| it.needs_survey || it.needs_scan);
         Ok(records.into_iter().map(|it| (it.0.archive.clone(), it)).collect())
     }
@@ -171,42 +172,6 @@ impl Job for DamageJob {
     }
 
     fn resign(&self) {
-        self.backups.metrics.backups.damaged.set(0);
-    }
-}
-
-/// Keeps the record of the clocks' jumps.
-pub(crate) struct JumpJob(pub(crate) Arc<Backups>);
-
-#[derive(Default)]
-pub(crate) struct JumpMemory {
-    /// The revision that the store has.
-    copied: u64,
-    /// When the record was up to date, without a pending jump.
-    settled: Option<Instant>,
-}
-
-impl Job for JumpJob {
-    type Record = ();
-    type Memory = JumpMemory;
-    const INTERVAL: Duration = Duration::from_secs(1);
-
-    async fn list(&self) -> Result<Vec<(String, ())>> {
-        Ok(jobs::whole_cluster())
-    }
-
-    async fn step(&self, (): (), JumpMemory { copied, settled }: &mut JumpMemory) -> Result<bool> {
-        let (backups, is_pending) = (&self.0, self.0.time.jump().is_some());
-        if is_pending || settled.is_none_or(|at| at.elapsed() >= SURVEY_PAUSE_MAX) {
-            // An error is not reported, because a node may have no store for the copy.
-            let recorded = backups.record_jumps(copied, &backups.context()).await;
-            *settled = (recorded == Ok(true) && !is_pending).then(Instant::now);
-        }
-        Ok(false)
-    }
-
-    /// A pending jump has a warning until it is accepted.
-    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
-        Vec::new()
+        self.checks.metrics.backups.damaged.set(0);
     }
 }

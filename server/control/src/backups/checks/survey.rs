@@ -17,8 +17,8 @@ use stator_model::Result;
 use stator_server_data::catalog::table::Table;
 use stator_server_data::snapshots::pace::Pace;
 
+use super::Checks;
 use super::objects::{Depth, ObjectCheck, damage};
-use crate::backups::Backups;
 use crate::backups::record::{ArchiveRecord, BackupRecord, BackupState, Stored};
 use crate::status::backups::{Progress, period_start_ms};
 use crate::status::damage::{DamageRecord, DamagedBackups, LostMoments};
@@ -155,7 +155,7 @@ impl Findings {
     }
 }
 
-impl Backups {
+impl Checks {
     /// Surveys an archive. `listed` are its backups, which may be outdated. Returns the error of a
     /// store that cannot be read.
     pub(crate) async fn survey(
@@ -166,10 +166,11 @@ impl Backups {
     ) -> Result<Option<StoreError>> {
         let mut is_second_look = false;
         loop {
-            let stored = self.read::<DamageRecord>(archive, &self.context()).await?;
+            let stored =
+                self.catalog.read::<DamageRecord>(archive, &self.catalog.context()).await?;
             let Some(promises) = self.promises(archive, listed.take()).await? else {
                 let Some(stored) = stored else { return Ok(None) };
-                return self.remove(&stored, &self.context()).await.map(|_| None);
+                return self.catalog.remove(&stored, &self.catalog.context()).await.map(|_| None);
             };
             let new = || Stored(DamageRecord::new(archive, &promises.archive.table.name), 0);
             let Stored(known, revision) = stored.unwrap_or_else(new);
@@ -182,7 +183,7 @@ impl Backups {
                 continue;
             }
             let record = Stored(found.record.clone(), revision);
-            if record.0 != known && !self.store_damage(&record, &self.context()).await? {
+            if record.0 != known && !self.store_damage(&record, &self.catalog.context()).await? {
                 return Ok(None);
             }
             let old = known.risks(promises.now_ms);
@@ -198,14 +199,17 @@ impl Backups {
         folder: &str,
         listed: Option<Vec<Stored<BackupRecord>>>,
     ) -> Result<Option<Promises>> {
-        let (cx, now_ms) = (self.context(), self.clock.wall_ms());
-        let Some(Stored(archive, _)) = self.read::<ArchiveRecord>(folder, &cx).await? else {
+        let (cx, now_ms) = (self.catalog.context(), self.clock.wall_ms());
+        let Some(Stored(archive, _)) = self.catalog.read::<ArchiveRecord>(folder, &cx).await?
+        else {
             return Ok(None);
         };
         let mut backups = match listed {
             Some(listed) => listed,
             None => {
-                self.find((None, usize::MAX), |it: &BackupRecord| it.archive == folder, &cx).await?
+                self.catalog
+                    .find((None, usize::MAX), |it: &BackupRecord| it.archive == folder, &cx)
+                    .await?
             }
         };
         backups.retain(|Stored(it, _)| {
@@ -231,7 +235,8 @@ impl Backups {
         known: &DamageRecord,
         pace: &Pace,
     ) -> Result<Findings, StoreError> {
-        let store = self.store().map_err(|it| StoreError::Unavailable(it.message().to_owned()))?;
+        let store =
+            self.store.get().map_err(|it| StoreError::Unavailable(it.message().to_owned()))?;
         let mut check = ObjectCheck::new(store, pace, &known.suspects);
         let record = DamageRecord { backups: None, moments: None, ..known.clone() };
         let (mut found, folder) = (Findings { record, ..Findings::default() }, &known.archive);
@@ -240,7 +245,7 @@ impl Backups {
             let layout = Layout::read(store, folder).await?;
             found.has_objects = !layout.is_empty();
             let read = document::get::<ArchiveRecord>(store, &names::description(folder)).await;
-            self.checks.knows_store.fetch_or(read.is_ok(), Relaxed);
+            self.knows_store.fetch_or(read.is_ok(), Relaxed);
             found.lacks_description =
                 damage(read)?.is_some() && (found.has_objects || promises.live.is_some());
             for span in promises.spans() {
@@ -268,23 +273,23 @@ impl Backups {
     }
 
     async fn repair(&self, promises: &Promises, found: Findings) -> Result<()> {
-        if !self.records_checks().await {
+        if !self.catalog.records_checks().await {
             return Ok(());
         }
         for backup in &found.backups {
-            self.write(backup, &self.context()).await?;
+            self.catalog.write(backup, &self.catalog.context()).await?;
         }
         if found.lacks_description {
             if !found.has_objects && !self.is_store_emptied(promises).await? {
                 return Ok(());
             }
             let name = names::description(&promises.archive.folder);
-            let written = document::put(self.store()?, &name, &promises.archive).await;
-            written.map_err(|error| self.store_failed(error))?;
+            let written = document::put(self.store.get()?, &name, &promises.archive).await;
+            written.map_err(|error| self.store.failed(error))?;
         }
         let Some((table, _)) = &promises.live else { return Ok(()) };
         for (index, moment_ms) in found.copies {
-            self.service.copy_again(table, vec![index], moment_ms, &self.context()).await?;
+            self.service.copy_again(table, vec![index], moment_ms, &self.catalog.context()).await?;
         }
         Ok(())
     }
@@ -300,10 +305,10 @@ impl Backups {
             .all(|it| it.as_ref().is_some_and(|it| it.store_problem.is_some()))
         {
             // The controller uploads the settings again, so even an emptied store can be compared.
-            let knows_store = is_alone || self.checks.knows_store.load(Relaxed);
+            let knows_store = is_alone || self.knows_store.load(Relaxed);
             return Ok(knows_store || self.status.is_store_shared().await);
         }
         // Each leader looks for the description before it uploads.
-        self.service.fix_moment(table, &self.context()).await.map(|_| false)
+        self.service.fix_moment(table, &self.catalog.context()).await.map(|_| false)
     }
 }

@@ -37,7 +37,7 @@ impl ArchiveRun<'_> {
     pub(super) async fn continue_backup(&mut self, id: &str) -> Result<bool> {
         let (backups, key) = (self.backups, BackupRecord::key_of(&self.table.name, id));
         let now_ms = backups.clock.wall_ms();
-        let stored = backups.read::<BackupRecord>(&key, &self.context()).await?;
+        let stored = backups.catalog.read::<BackupRecord>(&key, &self.context()).await?;
         let step = plan::backup_step(id, stored.as_ref().map(|it| &it.0), now_ms);
         let (BackupStep::Check, Some(Stored(mut backup, revision))) = (step, stored) else {
             return Ok(step == BackupStep::Release);
@@ -47,7 +47,10 @@ impl ArchiveRun<'_> {
             Some(Ok(manifest)) => manifest,
             Some(Err(errors)) => {
                 for error in &errors {
-                    backups.report_read_error(&backup.archive, error, &self.context()).await?;
+                    backups
+                        .checks
+                        .report_read_error(&backup.archive, error, &self.context())
+                        .await?;
                 }
                 let why = errors.first().map(ToString::to_string).unwrap_or_default();
                 if plan::remedy(self.table, id) == Remedy::Repeat {
@@ -57,18 +60,18 @@ impl ArchiveRun<'_> {
             }
         };
         backup.state = BackupState::Available;
-        let name =
-            names::backup(&backups.cluster_folder(&self.context()).await?, &self.table.name, id);
+        let cluster = backups.catalog.cluster_folder(&self.context()).await?;
+        let name = names::backup(&cluster, &self.table.name, id);
         let about = serde_json::to_value(&backup).map_err(invalid_json)?;
-        let put = Manifest { about, ..manifest }.put(backups.store()?, &name).await;
-        put.map_err(|error| backups.store_failed(error))?;
+        let put = Manifest { about, ..manifest }.put(backups.store.get()?, &name).await;
+        put.map_err(|error| backups.store.failed(error))?;
         if depends_on_backups(self.table) {
-            let stored = document::get::<Manifest>(backups.store()?, &name).await;
-            stored.map_err(|error| backups.store_failed(error))?;
+            let stored = document::get::<Manifest>(backups.store.get()?, &name).await;
+            stored.map_err(|error| backups.store.failed(error))?;
             let failure = pitr_failure_id(&self.table.name);
             backups.service.records(&self.context()).delete_failure(&failure).await?;
         }
-        let is_written = backups.write(&Stored(backup, revision), &self.context()).await?;
+        let is_written = backups.catalog.write(&Stored(backup, revision), &self.context()).await?;
         if is_written {
             backups.metrics.backups.backups[0].inc();
             tracing::info!(table = self.table.name, id, "a backup is complete");
@@ -90,16 +93,19 @@ impl ArchiveRun<'_> {
             let Some(ended) = polled else { return Ok(None) };
             self.memory.checks.remove(&key);
             let checked = ended.map_err(|error| Error::internal(error.to_string()))?;
-            return checked.map(Some).map_err(|error| backups.store_failed(error));
+            return checked.map(Some).map_err(|error| backups.store.failed(error));
         }
         let source = (&*self.table.name, &**archive, backup.table.partitions);
-        let parts = match backups.choose_objects(source, [moment_ms; 2], &self.context()).await? {
-            MomentObjects::Pending(_) => return Ok(None),
-            MomentObjects::Lost(why) => return Ok(Some(Err(vec![StoreError::NotRestorable(why)]))),
-            MomentObjects::Ready(parts) => parts,
-        };
-        let suspects = backups.damage_of(archive, &self.context()).await?.suspects;
-        let Some(store) = backups.store.clone() else { return Ok(None) };
+        let parts =
+            match backups.moments.choose_objects(source, [moment_ms; 2], &self.context()).await? {
+                MomentObjects::Pending(_) => return Ok(None),
+                MomentObjects::Lost(why) => {
+                    return Ok(Some(Err(vec![StoreError::NotRestorable(why)])));
+                }
+                MomentObjects::Ready(parts) => parts,
+            };
+        let suspects = backups.checks.damage_of(archive, &self.context()).await?.suspects;
+        let Some(store) = backups.store.own.clone() else { return Ok(None) };
         self.memory.checks.entry(key).or_default().spawn(async move {
             let manifest = Manifest { moment_ms, about: Default::default(), parts };
             let errors =
@@ -122,18 +128,23 @@ impl ArchiveRun<'_> {
             "the deletion of {} has needed a new copy for its last backup: {why}",
             self.table.name
         );
-        backups.report(&backup.arn(), text, &self.context()).await?;
-        if backups.records_checks().await {
+        backups.catalog.report(&backup.arn(), text, &self.context()).await?;
+        if backups.catalog.records_checks().await {
             let all = (0..self.table.partitions.len()).collect();
             backups.service.copy_again(&routes, all, backup.moment_ms + 1, &self.context()).await?;
         }
         let cx = self.context();
         let moment_ms = backups.service.fix_moment(&routes, &cx).await?;
-        if let Some(mut archive) = backups.read::<ArchiveRecord>(&backup.archive, &cx).await? {
+        if let Some(mut archive) =
+            backups.catalog.read::<ArchiveRecord>(&backup.archive, &cx).await?
+        {
             archive.0.ended_ms = Some(moment_ms);
             self.memory.described = None;
-            if backups.write(&archive, &cx).await? {
-                backups.write(&Stored(BackupRecord { moment_ms, ..backup }, revision), &cx).await?;
+            if backups.catalog.write(&archive, &cx).await? {
+                backups
+                    .catalog
+                    .write(&Stored(BackupRecord { moment_ms, ..backup }, revision), &cx)
+                    .await?;
             }
         }
         Ok(false)
@@ -144,7 +155,9 @@ impl ArchiveRun<'_> {
         match plan::remedy(self.table, &backup.0.id) {
             Remedy::Repeat => Ok(false),
             Remedy::StartLastBackup(archive) => self.start_last_backup(archive).await,
-            Remedy::Fail => self.backups.fail_backup(backup, why.to_owned(), &self.context()).await,
+            Remedy::Fail => {
+                self.backups.catalog.fail_backup(backup, why.to_owned(), &self.context()).await
+            }
         }
     }
 
@@ -157,12 +170,13 @@ impl ArchiveRun<'_> {
         let mut left = archive.clone();
         for id in &archive.backups {
             let key = BackupRecord::key_of(&self.table.name, id);
-            let has_ended = match self.backups.read::<BackupRecord>(&key, &self.context()).await? {
-                Some(it) if it.0.state == BackupState::Creating => {
-                    self.fail_backup(it, why).await?
-                }
-                _ => self.continue_backup(id).await?,
-            };
+            let has_ended =
+                match self.backups.catalog.read::<BackupRecord>(&key, &self.context()).await? {
+                    Some(it) if it.0.state == BackupState::Creating => {
+                        self.fail_backup(it, why).await?
+                    }
+                    _ => self.continue_backup(id).await?,
+                };
             left.backups.retain(|other| other != id || !has_ended);
         }
         if self.table.settings.archive.as_ref() != Some(&left) {
@@ -180,7 +194,7 @@ impl ArchiveRun<'_> {
     ) -> Result<()> {
         let (name, id, cx) = (&self.table.name, pitr_failure_id(&self.table.name), self.context());
         if depends_on_backups(self.table) {
-            self.backups.report_once(&id, delayed_deletion(name, why), &cx).await?;
+            self.backups.catalog.report_once(&id, delayed_deletion(name, why), &cx).await?;
         }
         self.fail_backups(archive, why).await.map(drop)
     }
@@ -188,7 +202,7 @@ impl ArchiveRun<'_> {
     /// Whether the store has no moment of a table. A partition that was created again reports a
     /// first copy, although its history exists.
     async fn lacks_copy(&self, archive: &ArchiveSetting) -> Result<bool> {
-        let (store, partitions) = (self.backups.store()?, partition_count(self.table));
+        let (store, partitions) = (self.backups.store.get()?, partition_count(self.table));
         let latest = stored_latest_ms(store, &archive.folder, partitions).await;
         Ok(latest == Ok(None))
     }
@@ -196,7 +210,7 @@ impl ArchiveRun<'_> {
     /// Ends the backups and the first copy for which the nodes' disk has no room, so that the cleanup
     /// deletes their objects. Returns whether the first copy is complete, or cannot fill that disk.
     pub(super) async fn watch_space(&mut self, archive: &ArchiveSetting) -> Result<bool> {
-        if !self.backups.shares_disk().await {
+        if !self.backups.store.shares_disk().await {
             return Ok(true);
         }
         let progress = self.backups.status.progress_of(self.table).await;
@@ -212,6 +226,7 @@ impl ArchiveRun<'_> {
                     self.table.name
                 );
                 self.backups
+                    .catalog
                     .report(&pitr_failure_id(&self.table.name), text, &self.context())
                     .await?;
             }

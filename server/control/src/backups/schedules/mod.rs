@@ -37,10 +37,10 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<BackupScheduleAnswer> {
         let (name, mut new) = (request.table_name.as_str(), None);
-        let table = self.open_table(name, cx).await?;
+        let table = self.catalog.open_table(name, cx).await?;
         if let Some((interval_ms, retention_ms)) = request.interval_ms.zip(request.retention_ms) {
             let schedule = BackupSchedule::new(interval_ms, retention_ms, self.clock.wall_ms())?;
-            self.store()?;
+            self.store.get()?;
             self.tables.check_store_label(name, &TablePlacement::of(&table)?)?;
             self.service.await_schedule_format(cx).await?;
             let checked = self.service.read_tables(cx, |tables| {
@@ -63,11 +63,11 @@ impl Backups {
         request: &DescribeBackupSchedule,
         cx: &CallContext,
     ) -> Result<BackupScheduleAnswer> {
-        let table = self.open_table(&request.table_name, cx).await?;
+        let table = self.catalog.open_table(&request.table_name, cx).await?;
         let backups = self.scheduled_backups(&table, 0, cx).await?;
         let (mut answer, now_ms) = (BackupScheduleAnswer::default(), self.clock.wall_ms());
         answer.last_backup_ms = newest_ms(&backups, BackupHealth::Good, now_ms);
-        answer.shares_disk = self.shares_disk().await;
+        answer.shares_disk = self.store.shares_disk().await;
         if let Some(schedule) = BackupSchedule::of(&table) {
             answer.interval_ms = Some(schedule.interval_ms);
             answer.retention_ms = Some(schedule.retention_ms);
@@ -88,7 +88,8 @@ impl Backups {
             it.table.name == table.name
                 && it.schedule.is_some_and(|mark| mark.table_created_ms == table.created_ms)
         };
-        let found = self.find((Some(format!("{from_ms:014}")), usize::MAX), is_own, cx).await?;
+        let found =
+            self.catalog.find((Some(format!("{from_ms:014}")), usize::MAX), is_own, cx).await?;
         Ok(found.iter().filter_map(|it| Some(scheduled(&it.0)?.1)).collect())
     }
 }

@@ -164,7 +164,7 @@ impl Job for ScheduleJob {
     }
 
     async fn step(&self, step: ScheduleStep, _: &mut ()) -> Result<bool> {
-        let (backups, cx) = (&self.backups, &self.backups.context());
+        let (backups, cx) = (&self.backups, &self.backups.catalog.context());
         match step {
             ScheduleStep::Start(table) => {
                 if let Err(error) = self.start(&table).await {
@@ -174,7 +174,9 @@ impl Job for ScheduleJob {
             }
             ScheduleStep::Refuse => return Err(too_many()),
             ScheduleStep::Delete(arns) => self.delete(arns).await?,
-            ScheduleStep::Report(Some(text)) => backups.report(&failure_id(), text, cx).await?,
+            ScheduleStep::Report(Some(text)) => {
+                backups.catalog.report(&failure_id(), text, cx).await?;
+            }
             ScheduleStep::Report(None) => {
                 backups.service.records(cx).delete_failure(&failure_id()).await?;
             }
@@ -208,13 +210,13 @@ impl ScheduleJob {
     }
 
     async fn records(&self) -> Result<Arc<ScheduleRecords>> {
-        let (service, cx) = (&self.backups.service, &self.backups.context());
+        let (service, cx) = (&self.backups.service, &self.backups.catalog.context());
         let applied = service.catalog_applied();
         let cached = self.cached.lock().clone();
         if let Some(cached) = cached.filter(|it| applied.is_some() && it.applied == applied) {
             return Ok(cached);
         }
-        let all = self.backups.all::<BackupRecord>(cx).await?;
+        let all = self.backups.catalog.all::<BackupRecord>(cx).await?;
         let (mut tables, mut count) = (BTreeMap::<TableKey, ScheduledTable>::new(), 0);
         for Stored(record, _) in &all {
             let Some((key, backup)) = scheduled(record) else { continue };
@@ -243,7 +245,7 @@ impl ScheduleJob {
     }
 
     async fn start(&self, name: &str) -> Result<()> {
-        let (backups, cx) = (&self.backups, &self.backups.context());
+        let (backups, cx) = (&self.backups, &self.backups.catalog.context());
         // A restore can bring a schedule into a cluster with an older format.
         backups.service.await_schedule_format(cx).await?;
         let created_ms = backups.clock.wall_ms();
@@ -271,14 +273,14 @@ impl ScheduleJob {
         let time = show_time(created_ms).strftime("%Y%m%dT%H%M%SZ").to_string();
         backup.name = format!("{name:.200}-scheduled-{time}");
         (backup.created_ms, backup.schedule) = (created_ms, Some(mark));
-        backups.write(&Stored(backup, 0), cx).await.map(drop)
+        backups.catalog.write(&Stored(backup, 0), cx).await.map(drop)
     }
 
     async fn delete(&self, arns: Vec<String>) -> Result<()> {
         // A restore delays the expiry, and a user may have been faster.
         let harmless = [Some(ErrorCode::BackupInUse), Some(ErrorCode::BackupNotFound)];
         for arn in arns {
-            let (request, cx) = (DeleteBackup::new(arn.as_str()), self.backups.context());
+            let (request, cx) = (DeleteBackup::new(arn.as_str()), self.backups.catalog.context());
             match self.backups.delete_backup(&request, &cx).await {
                 Ok(_) => {
                     self.backups.metrics.backups.expired.inc();

@@ -15,19 +15,31 @@ use stator_catalog::records::TableRecord;
 use stator_model::Result;
 use stator_model::schema::TableStatus;
 use stator_proto::json::item_to_dynamodb_json;
+use stator_server_data::clock::Clock;
 use stator_server_data::formats::WITH_TABLE_SETTINGS;
+use stator_server_data::serve::Service;
 use tokio::time::Instant;
 
-use crate::backups::Backups;
 use crate::backups::record::{ArchiveRecord, Record as _, Stored};
 use crate::backups::settings::tables::{self, SavedTable};
 use crate::backups::settings::{ClusterSettings, Signature, SignedSettings, TableEntry};
+use crate::backups::{BackupCatalog, BackupParts, StoreAccess};
 use crate::jobs::records::settings_upload::SettingsUpload;
 use crate::jobs::{self, Job};
+use crate::status::StatusReader;
+use crate::tables::TableOperations;
 
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
-pub struct SettingsJob(pub Arc<Backups>);
+/// Uploads the settings after each change.
+pub struct SettingsJob {
+    catalog: Arc<BackupCatalog>,
+    store: Arc<StoreAccess>,
+    clock: Arc<dyn Clock>,
+    tables: Arc<TableOperations>,
+    status: Arc<StatusReader>,
+    service: Arc<Service>,
+}
 
 /// The part of the state that is cheap to read after each write to the catalog.
 #[derive(PartialEq)]
@@ -56,7 +68,7 @@ impl Job for SettingsJob {
     }
 
     async fn step(&self, (): (), handled: &mut Self::Memory) -> Result<bool> {
-        if !self.0.knows_sources() {
+        if !self.catalog.knows_sources() {
             return Ok(true);
         }
         let summary = self.summary().await?;
@@ -86,8 +98,19 @@ fn entry_of(table: &TableRecord) -> Option<TableEntry> {
 }
 
 impl SettingsJob {
+    pub(crate) fn new(parts: &BackupParts) -> Self {
+        Self {
+            catalog: parts.catalog.clone(),
+            store: parts.store.clone(),
+            clock: parts.tables.clock.clone(),
+            tables: parts.tables.clone(),
+            status: parts.tables.status.clone(),
+            service: parts.tables.service.clone(),
+        }
+    }
+
     async fn summary(&self) -> Result<Summary> {
-        let (service, cx) = (&self.0.service, self.0.context());
+        let (service, cx) = (&self.service, self.catalog.context());
         let records = service.records(&cx);
         let access = records.access_settings().await?;
         let replication = records.replication().await?;
@@ -104,13 +127,13 @@ impl SettingsJob {
             .await?;
         let mut summary =
             Summary { settings, access_version: access.version, has_archives, tables: None };
-        if self.0.tables.catalog.written_format() >= WITH_TABLE_SETTINGS {
+        if self.catalog.written_format() >= WITH_TABLE_SETTINGS {
             let saved = |tables: &TableMirror| {
                 let all = tables.all().filter(|it| it.settings.index_of.is_none());
                 all.map(|it| SavedTable::of(it)).collect()
             };
             summary.tables = Some(service.read_tables(&cx, saved).await?);
-            let regions = self.0.tables.regions.region_records(&cx).await?;
+            let regions = self.tables.regions.region_records(&cx).await?;
             let others = regions.into_iter().filter(|it| !it.is_own);
             summary.settings.regions = others.map(|it| (it.name, it.endpoints)).collect();
         }
@@ -120,8 +143,8 @@ impl SettingsJob {
     /// Makes the store match the catalog, and records the result. Returns false if the record has
     /// changed meanwhile.
     async fn save(&self, summary: &Summary) -> Result<bool> {
-        let (backups, cx) = (&self.0, self.0.context());
-        let records = backups.service.records(&cx);
+        let cx = self.catalog.context();
+        let records = self.service.records(&cx);
         let keys = records.keys().await?;
         let settings = ClusterSettings {
             keys: keys.iter().map(|key| item_to_dynamodb_json(&key.to_item())).collect(),
@@ -129,13 +152,13 @@ impl SettingsJob {
             ..summary.settings.clone()
         };
         // The default store is lost with the catalog, and nodes that have joined lack it.
-        let is_chosen = backups.tables.config.backup_store.is_some();
+        let is_chosen = self.tables.config.backup_store.is_some();
         let is_needed = summary.has_archives || is_chosen && !settings.are_default();
-        let last = match backups.read(SettingsUpload::KIND, &cx).await? {
+        let last = match self.catalog.read(SettingsUpload::KIND, &cx).await? {
             Some(last) => last,
             None if !is_needed => return Ok(true),
             None => {
-                backups.write(&Stored(SettingsUpload::default(), 0), &cx).await?;
+                self.catalog.write(&Stored(SettingsUpload::default(), 0), &cx).await?;
                 Stored(SettingsUpload::default(), 1)
             }
         };
@@ -144,33 +167,33 @@ impl SettingsJob {
         let settings = ClusterSettings { table_settings, ..settings };
         let problem = self.upload(is_needed.then_some(settings)).await?;
         if problem.is_none() && !is_needed {
-            return backups.remove(&last, &self.0.context()).await;
+            return self.catalog.remove(&last, &self.catalog.context()).await;
         }
         let Stored(last, revision) = last;
         if let (Some(error), None) = (&problem, &last.problem) {
             tracing::warn!(error, "cannot back up the settings and keys: will retry");
         }
-        let error = problem.clone().map(|why| backups.store_failed(StoreError::Unavailable(why)));
+        let error = problem.clone().map(|why| self.store.failed(StoreError::Unavailable(why)));
         // The text of one outage can differ each time.
         let problem = problem.map(|new| last.problem.clone().unwrap_or(new));
         let new = SettingsUpload { access_version: Some(summary.access_version), problem };
-        let is_recorded =
-            new == last || backups.write(&Stored(new, revision), &self.0.context()).await?;
+        let is_recorded = new == last
+            || self.catalog.write(&Stored(new, revision), &self.catalog.context()).await?;
         error.map_or(Ok(is_recorded), Err)
     }
 
     /// Uploads the settings unless the store has them, or deletes them. Returns why the store fails.
     async fn upload(&self, settings: Option<ClusterSettings>) -> Result<Option<String>> {
-        let (backups, cx) = (&self.0, self.0.context());
-        let cluster = backups.cluster_folder(&cx).await?;
-        let store = match backups.store() {
+        let cx = self.catalog.context();
+        let cluster = self.catalog.cluster_folder(&cx).await?;
+        let store = match self.store.get() {
             Ok(store) => store,
             Err(error) => return Ok(settings.map(|_| error.message().to_owned())),
         };
-        let secret = backups.status.security.as_ref().map(|security| &security.secret);
+        let secret = self.status.security.as_ref().map(|security| &security.secret);
         let name = names::settings(&cluster);
         let Some(mut settings) = settings else {
-            let deleted = backups.in_time_at(store.url(), &cx, store.delete(&name)).await;
+            let deleted = self.store.in_time_at(store.url(), &cx, store.delete(&name)).await;
             return Ok(deleted.err().map(|error| error.message().to_owned()));
         };
         let read = async {
@@ -183,7 +206,7 @@ impl SettingsJob {
                 Err(_) => Ok(None),
             }
         };
-        let stored = match backups.in_time_at(store.url(), &cx, read).await {
+        let stored = match self.store.in_time_at(store.url(), &cx, read).await {
             Ok(stored) => stored,
             Err(error) => return Ok(Some(error.message().to_owned())),
         };
@@ -199,11 +222,11 @@ impl SettingsJob {
             return Ok(problem);
         }
         let upload = async {
-            let settings = ClusterSettings { saved_ms: backups.clock.wall_ms(), ..settings };
+            let settings = ClusterSettings { saved_ms: self.clock.wall_ms(), ..settings };
             let signed = SignedSettings::new(&settings, &cluster, secret);
             document::put(store, &name, &signed.map_err(|it| StoreError::damaged(&name, it))?).await
         };
-        let uploaded = backups.in_time_at(store.url(), &backups.context(), upload).await;
+        let uploaded = self.store.in_time_at(store.url(), &self.catalog.context(), upload).await;
         Ok(uploaded.err().map(|error| error.message().to_owned()).or(problem))
     }
 
@@ -221,7 +244,8 @@ impl SettingsJob {
         }
         let names = BTreeSet::from_iter(deleted.iter().map(|it| it.name.as_str()));
         let has_name = |it: &ArchiveRecord| names.contains(it.table.name.as_str());
-        let archives = self.0.find((None, usize::MAX), has_name, &self.0.context()).await?;
+        let archives =
+            self.catalog.find((None, usize::MAX), has_name, &self.catalog.context()).await?;
         let archived = Vec::from_iter(archives.iter().filter_map(|it| it.0.table.table().ok()));
         deleted.retain(|saved| archived.iter().any(|table| saved.is_of(table)));
         all.extend(deleted.into_iter().cloned());

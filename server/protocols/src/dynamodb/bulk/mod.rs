@@ -9,9 +9,10 @@ use stator_model::api::{DescribeExport, DescribeImport, ListExports, ListImports
 use stator_model::error::ErrorCode;
 use stator_model::policy::{self, Need, Parameters, Resource};
 use stator_model::{Error, ErrorKind, Request, Result};
-use stator_server_control::backups::{Backups, table_not_found};
+use stator_server_control::backups::table_not_found;
 use stator_server_control::bulk::{JobKind, JobOrigin, JobPage, JobQuery};
 use stator_server_control::imports::StartBulkPutItems;
+use stator_server_control::parts::NodeParts;
 use stator_server_data::context::CallContext;
 use stator_server_entry::Scope;
 
@@ -191,16 +192,16 @@ impl BulkCall {
     /// The operation fails.
     pub(super) async fn answer(
         &self,
-        backups: &Backups,
+        node: &NodeParts,
         region: Region<'_>,
         cx: &CallContext,
     ) -> Result<Vec<u8>, Refusal> {
-        let answer = self.run(backups, region, cx).await.map_err(|error| self.refusal(error))?;
+        let answer = self.run(node, region, cx).await.map_err(|error| self.refusal(error))?;
         Ok(answer.to_string().into_bytes())
     }
 
-    async fn run(&self, backups: &Backups, region: Region<'_>, cx: &CallContext) -> Result<Value> {
-        let kind = self.kind;
+    async fn run(&self, node: &NodeParts, region: Region<'_>, cx: &CallContext) -> Result<Value> {
+        let (kind, NodeParts { bulk, exports, imports, .. }) = (self.kind, node);
         let origin = |name: &str| JobOrigin {
             table_name: name.to_owned(),
             table_arn: region.table_arn(name),
@@ -209,33 +210,33 @@ impl BulkCall {
         let record = match &self.action {
             Action::Typed(request) => match &**request {
                 Request::ExportTableToPointInTime(it) => {
-                    backups.export_table(it, Some(origin(&it.table_name)), cx).await?
+                    exports.export_table(it, Some(origin(&it.table_name)), cx).await?
                 }
                 Request::ImportTable(it) => {
                     let given = (origin(&it.table.table_name), self.table_options.clone());
-                    backups.import_table(it, Some(given), cx).await?
+                    imports.import_table(it, Some(given), cx).await?
                 }
-                Request::DescribeExport(it) => backups.describe_export(it, cx).await?,
-                Request::DescribeImport(it) => backups.describe_import(it, cx).await?,
+                Request::DescribeExport(it) => exports.describe_export(it, cx).await?,
+                Request::DescribeImport(it) => imports.describe_import(it, cx).await?,
                 Request::ListExports(it) => {
-                    return Ok(kind.write_page(&backups.list_exports(it, cx).await?));
+                    return Ok(kind.write_page(&exports.list_exports(it, cx).await?));
                 }
                 Request::ListImports(it) => {
-                    return Ok(kind.write_page(&backups.list_imports(it, cx).await?));
+                    return Ok(kind.write_page(&imports.list_imports(it, cx).await?));
                 }
                 other => return Err(super::operations::refused(other.operation())),
             },
-            Action::StartPut(it) => backups.start_bulk_put(it, origin(&it.table_name), cx).await?,
-            Action::DescribePut(arn) => backups.find_bulk_job(kind.job, arn, cx).await?.0,
+            Action::StartPut(it) => imports.start_bulk_put(it, origin(&it.table_name), cx).await?,
+            Action::DescribePut(arn) => bulk.find_bulk_job(kind.job, arn, cx).await?.0,
             Action::CancelPut(arn) => {
-                let stored = backups.find_bulk_job(kind.job, arn, cx).await?;
-                let record = backups.cancel_bulk_job(stored, cx).await?;
+                let stored = bulk.find_bulk_job(kind.job, arn, cx).await?;
+                let record = bulk.cancel_bulk_job(stored, cx).await?;
                 return Ok(describe::members(kind, &record, &[]));
             }
             Action::ListPuts { table_name, limit, next_token } => {
                 let (table_name, next_token) = (table_name.as_deref(), next_token.as_deref());
                 let query = JobQuery { table_name, limit: *limit, next_token };
-                return Ok(kind.write_page(&backups.list_bulk_jobs(kind.job, query, cx).await?));
+                return Ok(kind.write_page(&bulk.list_bulk_jobs(kind.job, query, cx).await?));
             }
         };
         Ok(json!({kind.description: describe::whole(kind, &record)}))

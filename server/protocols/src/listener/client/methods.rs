@@ -87,7 +87,7 @@ macro_rules! all_methods {
         set_strict_zones: SetStrictZonesRequest -> SetStrictZonesResponse,
             |node, message, cx| node.tables.set_strict_zones(message, cx);
         track_exports: TrackExportsRequest -> TrackExportsResponse,
-            |node, message, cx| node.backups.track_exports(message, cx);
+            |node, message, cx| node.imports.track_exports(message, cx);
         set_table_copies: SetTableCopiesRequest -> SetTableCopiesResponse,
             |node, message, cx| node.tables.set_table_copies(message, cx);
         set_throughput_enforcement: SetThroughputEnforcementRequest -> AdoptionResponse,

@@ -1,0 +1,111 @@
+//! Builds the parts that backups share with restores, exports, imports and the cleanup, and lists
+//! the tasks of backups.
+
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use stator_server_data::clock::cluster::ClusterClock;
+use stator_server_data::snapshots::pace::Pace;
+
+use super::checks::run::{DamageJob, RoundJob};
+use super::run::BackupJob;
+use super::schedules::run::ScheduleJob;
+use super::shifts::JumpJob;
+use super::sources::SourceStore;
+use super::store::BackupStore;
+use super::{BackupCatalog, BackupSources, Backups, Checks, Moments, Shifts, StoreAccess};
+use crate::jobs::{Runner, Task};
+use crate::tables::TableOperations;
+
+/// The shared parts. Each feature takes those that it needs when it is built.
+pub struct BackupParts {
+    pub(crate) catalog: Arc<BackupCatalog>,
+    pub(crate) store: Arc<StoreAccess>,
+    pub sources: Arc<BackupSources>,
+    pub(crate) checks: Arc<Checks>,
+    pub(crate) moments: Arc<Moments>,
+    pub(crate) shifts: Arc<Shifts>,
+    pub(crate) time: Arc<ClusterClock>,
+    pub(crate) tables: Arc<TableOperations>,
+}
+
+impl BackupParts {
+    pub fn new(
+        own: Option<Arc<BackupStore>>,
+        stores: Vec<SourceStore>,
+        time: Arc<ClusterClock>,
+        tables: Arc<TableOperations>,
+    ) -> Self {
+        let TableOperations { config, clock, metrics, status, service, .. } = &*tables;
+        let disk = status.resources.disk_space.clone();
+        if let Some(store) = &own {
+            store.space.protect(&config.data_dir, &disk);
+        }
+        let store =
+            Arc::new(StoreAccess { own, disk, clock: clock.clone(), metrics: metrics.clone() });
+        let catalog = Arc::new(BackupCatalog {
+            state: tables.catalog.clone(),
+            is_embedded: status.peers.is_none(),
+            clock: clock.clone(),
+            metrics: metrics.clone(),
+            service: service.clone(),
+        });
+        let sources = Arc::new(BackupSources {
+            stores,
+            catalog: catalog.clone(),
+            store: store.clone(),
+            metrics: metrics.clone(),
+            status: status.clone(),
+            service: service.clone(),
+        });
+        let checks = Arc::new(Checks {
+            pace: Arc::new(Pace::new(config.backup_rate.bytes())),
+            knows_store: false.into(),
+            catalog: catalog.clone(),
+            store: store.clone(),
+            clock: clock.clone(),
+            metrics: metrics.clone(),
+            status: status.clone(),
+            service: service.clone(),
+        });
+        let moments = Arc::new(Moments {
+            store: store.clone(),
+            clock: clock.clone(),
+            status: status.clone(),
+            service: service.clone(),
+        });
+        let shifts = Arc::new(Shifts {
+            catalog: catalog.clone(),
+            store: store.clone(),
+            archives: status.archives.clone(),
+            clock: clock.clone(),
+            time: time.clone(),
+        });
+        Self { catalog, store, sources, checks, moments, shifts, time, tables }
+    }
+
+    pub(crate) fn tasks(&self, backups: &Arc<Backups>, jobs: &Runner) -> Vec<Task> {
+        let (config, checks) = (&self.tables.config, &self.checks);
+        let rounds =
+            |is_scan, pace| RoundJob { checks: checks.clone(), is_scan, pace, visits: 0.into() };
+        let damage = DamageJob { checks: checks.clone(), pace: checks.pace.share() };
+        let mut tasks = vec![
+            ("the size of the backups", self.store.clone().measure().boxed()),
+            jobs.task("the surveys of backups", rounds(false, checks.pace.share())),
+            jobs.task("the damage of backups", damage),
+            jobs.task("the jumps of the clocks", JumpJob(self.shifts.clone())),
+            jobs.task("the control of backups", BackupJob(backups.clone())),
+            jobs.task("the schedules of backups", ScheduleJob::new(backups.clone())),
+        ];
+        if config.scrub_rate.bytes() > 0 {
+            let scans = rounds(true, Pace::new(config.scrub_rate.bytes()));
+            tasks.push(jobs.task("the scans of backups", scans));
+        }
+        #[cfg(feature = "server")]
+        if let Some(store) = self.store.own.clone().filter(|_| config.backup_store.is_some()) {
+            let watch = store.watch(self.tables.status.clone());
+            tasks.push(("the check of the backup store", watch.boxed()));
+        }
+        tasks
+    }
+}
