@@ -113,7 +113,7 @@ pub(crate) async fn usable_table(node: &Node, name: &str) -> Arc<Table> {
     let service = &node.inner.service;
     let wait = Wait::start();
     loop {
-        match service.table(name, &service.background_context(PATIENCE)).await {
+        match service.records.table(name, &service.background_context(PATIENCE)).await {
             Ok(table) => return table,
             Err(error) => wait.again(error.to_string()).await,
         }

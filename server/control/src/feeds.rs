@@ -105,7 +105,7 @@ impl FeedRoutes {
         let cx = service.background_context(READ_TIMEOUT);
         let find = || async {
             self.catalog.tables.remove(&name);
-            let table = service.table(&name, &cx).await.ok();
+            let table = service.records.table(&name, &cx).await.ok();
             table.filter(|table| table.record.settings.index_of == Some(of))
         };
         let table = service.poll_catalog(NEW_INDEX_TIMEOUT, find).await;

@@ -55,7 +55,7 @@ pub(crate) async fn authorize_region(
         }
     };
     for name in action.table_names().into_iter().filter(|_| is_replication) {
-        node.service.prepare_for_any_table(name, cx, is_shared).await?;
+        node.service.records.prepare_for_any_table(name, cx, is_shared).await?;
     }
     Ok(())
 }

@@ -178,12 +178,12 @@ impl LostNodes<'_> {
     /// Finds the partitions without a quorum, and changes nothing.
     async fn affected_partitions(&self) -> Result<Vec<LostPartition>> {
         let (service, reports) = (&self.node.service, self.reports().await?);
-        let catalog = service.catalog_table();
+        let catalog = service.records.catalog_table();
         let of_catalog = plan(&catalog.record, &self.lost, &reports, CatalogQuorum::Present)?;
         let cx = service.background_context(CALL_TIMEOUT);
         let (records, quorum) = match of_catalog.is_empty() {
             true => (service.records(&cx), CatalogQuorum::Present),
-            false => (service.stale_records(&cx), CatalogQuorum::Lost),
+            false => (service.records.stale_client(&cx), CatalogQuorum::Lost),
         };
         let mut tables = records.tables().await?;
         for table in &mut tables {
@@ -217,7 +217,8 @@ impl LostNodes<'_> {
     async fn restore_all(&self, confirmed: &[LostPartition]) -> Result<()> {
         let (service, reports) = (&self.node.service, self.reports().await?);
         let mut done = BTreeSet::new();
-        self.restore_table(&service.catalog_table().record, &reports, confirmed, &mut done).await?;
+        self.restore_table(&service.records.catalog_table().record, &reports, confirmed, &mut done)
+            .await?;
         let cx = service.background_context(CALL_TIMEOUT);
         let records = service.records(&cx);
         // The restored catalog may have forgotten ids that are in use.

@@ -23,7 +23,7 @@ async fn node() -> Node {
 #[tokio::test]
 async fn a_node_that_did_not_answer_is_not_the_next() {
     let node = node().await;
-    let (router, table) = (&node.inner.router, node.inner.service.catalog_table());
+    let (router, table) = (&node.inner.router, node.inner.service.records.catalog_table());
     let cx = node.inner.service.background_context(Duration::from_secs(60));
     let mut attempts = Attempts::new(&cx);
     let partition = &table.partitions()[0];
@@ -38,7 +38,7 @@ async fn a_node_that_did_not_answer_is_not_the_next() {
 #[tokio::test(start_paused = true)]
 async fn a_caller_that_retries_gets_an_error_before_the_deadline() {
     let node = node().await;
-    let (router, table) = (&node.inner.router, node.inner.service.catalog_table());
+    let (router, table) = (&node.inner.router, node.inner.service.records.catalog_table());
     let long = Duration::from_secs(1 << 30);
     let cx = node.inner.service.background_context(long).for_an_attempt(long, 0);
     let mut attempts = Attempts::new(&cx);
@@ -71,6 +71,7 @@ async fn reads_find_the_only_node_with_a_replica() {
     let table = loop {
         match inner
             .service
+            .records
             .table("songs", &inner.service.background_context(Duration::from_secs(1)))
             .await
         {
@@ -147,7 +148,7 @@ async fn a_node_without_a_replica_reads_its_writes_from_the_leader() {
     };
     call(&nodes[0], new_table("songs").into()).await;
     let cx = nodes[0].inner.service.background_context(long);
-    let table = nodes[0].inner.service.table("songs", &cx).await.expect("a table");
+    let table = nodes[0].inner.service.records.table("songs", &cx).await.expect("a table");
     let group = table.partitions()[0].group;
     let leads =
         |node: &Node| node.inner.router.replicas.get(group).is_some_and(|it| it.view.serves());

@@ -15,7 +15,7 @@ async fn a_get_that_times_out_on_another_node_is_tried_again() {
     let create = crate::testing::new_table("songs").into();
     node.call(&create, "test".into(), Some(patience)).await.expect("created");
     let cx = parts.service.background_context(patience);
-    let table = parts.service.table("songs", &cx).await.expect("a table");
+    let table = parts.service.records.table("songs", &cx).await.expect("a table");
     let read = |operation| {
         let late = Error::new(ErrorKind::DeadlineExceeded, "late");
         let result =

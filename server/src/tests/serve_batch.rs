@@ -43,7 +43,7 @@ async fn with_half_a_table() -> (Node, [Vec<String>; 2]) {
     };
     inner.tables.create_table(&create, Default::default(), &cx).await.expect("created");
     let table = loop {
-        match inner.service.table("music", &cx).await {
+        match inner.service.records.table("music", &cx).await {
             Ok(table) => break table,
             Err(error) => {
                 assert!(!cx.left(inner.clock.monotonic_ns()).is_zero(), "{error}");

@@ -113,7 +113,8 @@ async fn single_node_with(config: NodeConfig) -> Node {
 
 async fn find(node: &Node, name: &str) -> (Arc<Table>, Arc<Replica>) {
     let service = &node.inner.service;
-    let table = service.table(name, &service.background_context(PATIENCE)).await.expect(name);
+    let table =
+        service.records.table(name, &service.background_context(PATIENCE)).await.expect(name);
     let replica = service.replicas.get(table.partitions()[0].group).expect("a replica");
     (table, replica)
 }
@@ -342,7 +343,7 @@ async fn a_cluster_in_an_older_format_refuses_the_read() {
     let service = &nodes[0].inner.service;
     let index = IndexRecord::new(GlobalIndex::new(INDEX, "label", KeyType::S), 1);
     // The refusal comes before any partition is asked, so any table serves.
-    let (table, cx) = (service.catalog_table(), service.background_context(BRIEFLY));
+    let (table, cx) = (service.records.catalog_table(), service.background_context(BRIEFLY));
     let refused = service.confirm_index(&table, &index, &cx).await;
     assert!(refused.expect_err("refused").message().contains("version 0.1.3"));
     join_all(nodes.into_iter().map(Node::shutdown)).await;

@@ -174,6 +174,7 @@ async fn a_page_that_is_read_again_is_as_large_as_it_was() {
     let table = node
         .inner
         .service
+        .records
         .table(TABLE, &node.inner.service.background_context(LONG))
         .await
         .expect("known");

@@ -191,7 +191,7 @@ impl MoveJob {
 
 impl Groups for MoveJob {
     fn catalog(&self) -> TableRecord {
-        self.replicas.service.catalog_table().record.clone()
+        self.replicas.service.records.catalog_table().record.clone()
     }
 
     fn catalog_index(&self) -> Option<u64> {

@@ -57,7 +57,7 @@ pub fn describe_routes<'a>(
     cx: &'a CallContext,
 ) -> BoxFuture<'a, Result<v1::DescribeRoutesResponse>> {
     Box::pin(async move {
-        let table = membership.service.table(name, cx).await?;
+        let table = membership.service.records.table(name, cx).await?;
         membership.refresh_leaders(&table.record).await;
         let mut nodes = BTreeMap::new();
         let mut partitions = Vec::new();

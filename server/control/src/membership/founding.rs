@@ -64,7 +64,7 @@ impl Membership {
             // one, they must come from the catalog.
             let lengths = self.lengths().filter(|_| self.must_meet());
             self.store_identities(lengths).map_err(|error| error.to_string())?;
-            let catalog = self.service.catalog_table();
+            let catalog = self.service.records.catalog_table();
             let partition = &catalog.partitions()[0];
             // An added replica may have to wait until its predecessor is deleted, so the rounds create
             // it.

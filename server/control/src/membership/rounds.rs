@@ -133,7 +133,9 @@ impl Membership {
         // The catalog may need this node's replica for its quorum.
         if self.holds_catalog() {
             lifecycle
-                .create_missed_replicas(std::slice::from_ref(&self.service.catalog_table().record))
+                .create_missed_replicas(std::slice::from_ref(
+                    &self.service.records.catalog_table().record,
+                ))
                 .await;
         }
         self.agree_on_cluster(cx).await?;
@@ -141,7 +143,7 @@ impl Membership {
             self.store_own_record(cx).await?;
         }
         if self.peers.is_some() {
-            let nodes = self.service.read_nodes(cx).await?;
+            let nodes = self.service.records.read_nodes(cx).await?;
             // The catalog may have lost this node's record.
             if !nodes.contains(&self.record) {
                 self.store_own_record(cx).await?;
@@ -168,7 +170,7 @@ impl Membership {
             stored_ids.contains(&table.id)
                 || table.groups().any(|it| it.on(self.record.id).is_some())
         });
-        let catalog = service.catalog_table();
+        let catalog = service.records.catalog_table();
         let known: BTreeSet<u32> =
             tables.iter().map(|it| it.id).chain([catalog.record.id]).collect();
         // Without the counters, no replica of an unknown table is removed.

@@ -74,7 +74,7 @@ impl ClusterState {
         for report in reports.values_mut() {
             report.groups.sort_by_key(|status| status.group);
         }
-        let catalog = service.catalog_table().record.clone();
+        let catalog = service.records.catalog_table().record.clone();
         Self { nodes, catalog, records, reports, asked_ns }
     }
 

@@ -141,7 +141,11 @@ impl TableOperations {
         let answering = self.status.answering_nodes(heard).await;
         let nodes =
             nodes.iter().map(|node| (node.id, node.zone.clone(), answering.contains(&node.id)));
-        Ok(placement::candidates_with(self.service.catalog_table().partitions(), loads, nodes))
+        Ok(placement::candidates_with(
+            self.service.records.catalog_table().partitions(),
+            loads,
+            nodes,
+        ))
     }
 }
 

@@ -140,7 +140,7 @@ impl TableOperations {
         if settings.index_of.is_none() && settings.filling.is_none() {
             rule.check_leader_zone()?;
         }
-        let id = self.service.new_table_id(cx).await?;
+        let id = self.service.records.new_table_id(cx).await?;
         let mut record = TableRecord {
             name: request.table_name.clone(),
             id,

@@ -102,7 +102,7 @@ impl TableOperations {
     }
 
     async fn check_tables(&self, rule: &Rule<'_>, copies: u8, cx: &CallContext) -> Result<()> {
-        rule.check_table(&self.service.catalog_table().record, copies)?;
+        rule.check_table(&self.service.records.catalog_table().record, copies)?;
         let check = |all: &TableMirror| all.all().try_for_each(|it| rule.check_table(it, copies));
         self.service.read_tables(cx, check).await?
     }

@@ -75,7 +75,7 @@ impl TableOperations {
         let candidates = self.candidates(&nodes, &loads).await?;
         let (rule, factor) =
             self.rule_for(&nodes, TablePlacement::of(table)?, table.copies, cx).await?;
-        let id = self.service.new_table_id(cx).await?;
+        let id = self.service.records.new_table_id(cx).await?;
         Ok((id, place_by(&rule, id, table.describe().partitions, factor, candidates)))
     }
 }

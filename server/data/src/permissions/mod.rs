@@ -177,7 +177,7 @@ impl Permissions {
         if describe.validate().is_err() {
             return Ok(None);
         }
-        match self.service.table(name, cx).await {
+        match self.service.records.table(name, cx).await {
             Err(error) if error.kind() == ErrorKind::ResourceNotFound => {
                 let record = self.service.table_record(name, cx).await?;
                 Ok(record.map(|record| Arc::new(Table::new(record))))

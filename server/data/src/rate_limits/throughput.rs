@@ -73,7 +73,7 @@ impl Limits {
                 Resource::Stream(_) | Resource::Backup(_) | Resource::Cluster => continue,
             };
             // The request itself reports a missing table.
-            let table = self.service.table(name, cx).await;
+            let table = self.service.records.table(name, cx).await;
             match table.ok().and_then(|table| self.lowest_level(&table.record, index, writes)) {
                 Some((level, of_index)) => {
                     // A read costs at least half a unit, and a write a whole one.

@@ -125,7 +125,7 @@ impl Service {
     /// The routes of the same table, if this node finds some with more splits.
     async fn with_later_splits(&self, known: &Arc<Table>, cx: &CallContext) -> Arc<Table> {
         let cx = cx.for_at_most(LOOKUP_TIMEOUT, self.clock.monotonic_ns());
-        let found = self.table(&known.record.name, &cx).await.ok().filter(|it| {
+        let found = self.records.table(&known.record.name, &cx).await.ok().filter(|it| {
             it.record.id == known.record.id && it.partitions().len() > known.partitions().len()
         });
         found.unwrap_or_else(|| known.clone())

@@ -48,7 +48,7 @@ impl Service {
             hidden: table.hidden(self.time.agreed_ms()),
             confirmed,
         };
-        let mut table = self.table(table_name, cx).await?;
+        let mut table = self.records.table(table_name, cx).await?;
         // Skip the checks and waits for a forwarded read of an index: the sender has done them, and
         // this node's cached record may be older.
         let forwarded_to = cx.target.and_then(|target| self.replicas.get(target.group));
@@ -95,11 +95,11 @@ impl Service {
         if_silent: IfSilent,
         cx: &CallContext,
     ) -> Result<Arc<Table>> {
-        let table = self.current_table(known, if_silent, cx).await?;
+        let table = self.records.current_table(known, if_silent, cx).await?;
         if !table.record.is_truncating() {
             return Ok(table);
         }
-        self.await_truncation(&table.record.name, TableRecord::is_truncating, cx).await
+        self.records.await_truncation(&table.record.name, TableRecord::is_truncating, cx).await
     }
 
     /// Waits until a global index has every answered write, and follows changes of the table
@@ -112,7 +112,7 @@ impl Service {
     ) -> Result<Option<(Arc<Table>, IndexOf)>> {
         // During the initial sync from another region, an active index has only some of the items.
         if !table.record.is_open() {
-            table = self.current_table(table, IfSilent::Fail, cx).await?;
+            table = self.records.current_table(table, IfSilent::Fail, cx).await?;
             if !table.record.is_open() {
                 return Err(no_table());
             }
@@ -137,7 +137,7 @@ impl Service {
         )))
     }
 
-    /// Like [`Service::prepare_for_schema`]. An index counts as deleted if it was rebuilt after its
+    /// Like `Records::prepare_for_schema`. An index counts as deleted if it was rebuilt after its
     /// confirmation, because the new entries may be incomplete.
     pub async fn prepare_for_source<T>(
         &self,
@@ -149,7 +149,7 @@ impl Service {
             Some(of) if table.record.settings.index_of != Some(of) => Err(no_table()),
             _ => prepare(table.schema()),
         };
-        self.prepare_for_table(&source.name, cx, if_confirmed).await
+        self.records.prepare_for_table(&source.name, cx, if_confirmed).await
     }
 
     /// Turns the error of a read whose index has just been deleted into `None`, so that the read
@@ -194,7 +194,7 @@ impl Service {
             let wanted = Projection::parse(projection, &mut Substitutions::new(names, &values)?)?;
             index.index.check_wanted(table.schema(), &wanted)
         };
-        self.prepare_for_any_table(table_name, cx, check).await.map(drop)
+        self.records.prepare_for_any_table(table_name, cx, check).await.map(drop)
     }
 }
 

@@ -83,7 +83,7 @@ impl Service {
     /// Whether a partition of an index is about to split, or has just done so.
     async fn is_splitting(&self, table: &Table, index: &str, timeout: Duration) -> bool {
         let name = entries_of(&table.record.name, index);
-        let entries = self.table_record(&name, &self.background_context(timeout)).await;
+        let entries = self.records.table_record(&name, &self.background_context(timeout)).await;
         let Ok(Some(TableRecord { lineage, .. })) = entries else { return false };
         let settled_ms = self.clock.wall_ms().saturating_sub(SPLIT_SETTLES_MS);
         !lineage.state.reservations.is_empty()
@@ -156,7 +156,7 @@ impl Service {
             let cx = &self.background_context(4 * WAIT_MAX);
             let names = self.recent_writes.table_names(self.clock.monotonic_ns());
             let waits = names.iter().map(|name| async move {
-                let Ok(table) = self.table(name, cx).await else { return };
+                let Ok(table) = self.records.table(name, cx).await else { return };
                 for index in &table.record.settings.indexes {
                     self.await_index(&table, &index.index.name, cx).await;
                 }

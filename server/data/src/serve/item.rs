@@ -57,7 +57,8 @@ impl Service {
         let pending = &Mutex::new(None);
         let locate = move || async move {
             let prepare = |schema: &KeySchema| request.prepare(schema);
-            let (table, write) = self.prepare_for_schema(request.table_name(), cx, prepare).await?;
+            let (table, write) =
+                self.records.prepare_for_schema(request.table_name(), cx, prepare).await?;
             let hash = write.key.hash();
             let located = Located::by_hash(table, hash, write);
             let group = located.table.partitions()[located.index].group;
@@ -93,7 +94,7 @@ impl Service {
         let locate = move || async move {
             let prepare = |schema: &KeySchema| request.prepare(schema);
             let (table, mut read) =
-                self.prepare_for_schema(&request.table_name, cx, prepare).await?;
+                self.records.prepare_for_schema(&request.table_name, cx, prepare).await?;
             read.hidden = table.hidden(self.time.agreed_ms());
             Ok(Located::by_hash(table, read.key.hash(), read))
         };

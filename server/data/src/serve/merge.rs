@@ -40,7 +40,7 @@ impl Service {
                 };
                 let name = &request.table_name;
                 let (table, (index, prepared)) =
-                    self.prepare_for_any_table(name, cx, prepare).await?;
+                    self.records.prepare_for_any_table(name, cx, prepare).await?;
                 Ok(Located::at(table, index, prepared))
             };
             let serve = |replica: Arc<Replica>, versions| async move {

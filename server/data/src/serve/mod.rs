@@ -1,10 +1,13 @@
-//! Serves the operations on items and streams, and reads and writes the catalog's [`records`].
+//! Serves the operations on items and streams, and reads and writes the catalog's records.
 //!
 //! [`Service`] looks up the table, and has the request served by a replica on this node ([`local`])
-//! or by another node ([`routing`](crate::routing)).
+//! or by another node ([`routing`](crate::routing)). Its [`parts`] are types of their own:
+//!
+//! - [`Records`] looks up tables, and reads and writes the catalog's records.
 
 mod batch;
 mod closing;
+mod contexts;
 mod coordination;
 mod disk_reads;
 pub mod dispatch;
@@ -19,6 +22,7 @@ mod merge;
 mod one_turn;
 pub mod page_reads;
 pub mod pages;
+mod parts;
 mod recent_writes;
 pub mod records;
 mod remote_clocks;
@@ -31,7 +35,6 @@ mod triggers;
 mod upkeep;
 mod watch;
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -47,11 +50,12 @@ use stator_replicas::{Replicas, Resources};
 use stator_storage::engine::Engine;
 use tokio::sync::Notify;
 
+use self::contexts::Contexts;
 use self::disk_reads::DiskReads;
 use self::index_rounds::IndexRounds;
 pub use self::one_turn::in_one_turn;
 use self::recent_writes::RecentWrites;
-use self::records::Mirror;
+use self::records::Records;
 use self::remote_clocks::RemoteClocks;
 use self::transactions::RecentTokens;
 use crate::catalog::state::Catalog;
@@ -81,7 +85,7 @@ pub struct Service {
     pub replicas: Arc<Replicas>,
     pub(crate) disk_space: Arc<DiskSpace>,
     pub catalog: Arc<Catalog>,
-    mirror: Mirror,
+    pub records: Arc<Records>,
     remote_clocks: RemoteClocks,
     feeds: Arc<FeedProgress>,
     archives: Arc<Archives>,
@@ -97,8 +101,7 @@ pub struct Service {
     pub faults: Faults,
     /// Notified when a read finds damaged data.
     damage_found: Arc<Notify>,
-    /// How many requests this node has made itself.
-    background_requests: AtomicU64,
+    contexts: Arc<Contexts>,
     /// Must be the last field, so that it is dropped after the engine: it keeps the data directory
     /// locked.
     pub lifecycle: Arc<Lifecycle>,
@@ -124,50 +127,55 @@ pub struct ServiceContext {
 
 impl Service {
     pub fn new(resources: &Resources, context: ServiceContext) -> Arc<Self> {
-        Arc::new_cyclic(|this| Self {
-            this: this.clone(),
-            own: resources.own,
-            config: context.config,
-            clock: resources.runtime.clock.clone(),
-            time: context.time,
-            engine: resources.engine.clone(),
-            log: resources.log.clone(),
-            executor: resources.runtime.executor.clone(),
-            is_in_memory: context.is_in_memory,
-            replicas: resources.replicas.clone(),
-            disk_space: resources.disk_space.clone(),
-            catalog: context.catalog,
-            mirror: Mirror::default(),
-            remote_clocks: RemoteClocks::default(),
-            feeds: context.feeds,
-            archives: context.archives,
-            triggers: context.triggers,
-            index_rounds: IndexRounds::default(),
-            recent_writes: RecentWrites::default(),
-            recent_tokens: RecentTokens::default(),
-            disk_reads: DiskReads::new(resources.runtime.clock.clone(), context.metrics.clone()),
-            router: context.router,
-            admission: context.admission,
-            metrics: context.metrics,
-            events: context.events,
-            faults: context.faults,
-            damage_found: context.damage_found,
-            background_requests: AtomicU64::new(0),
-            lifecycle: context.lifecycle,
+        let contexts = Arc::new(Contexts::new(resources.own, resources.runtime.clock.clone()));
+        Arc::new_cyclic(|this: &Weak<Self>| {
+            let records =
+                Arc::new(Records::new(resources, &context, contexts.clone(), this.clone()));
+            Self {
+                this: this.clone(),
+                own: resources.own,
+                config: context.config,
+                clock: resources.runtime.clock.clone(),
+                time: context.time,
+                engine: resources.engine.clone(),
+                log: resources.log.clone(),
+                executor: resources.runtime.executor.clone(),
+                is_in_memory: context.is_in_memory,
+                replicas: resources.replicas.clone(),
+                disk_space: resources.disk_space.clone(),
+                catalog: context.catalog,
+                records,
+                remote_clocks: RemoteClocks::default(),
+                feeds: context.feeds,
+                archives: context.archives,
+                triggers: context.triggers,
+                index_rounds: IndexRounds::default(),
+                recent_writes: RecentWrites::default(),
+                recent_tokens: RecentTokens::default(),
+                disk_reads: DiskReads::new(
+                    resources.runtime.clock.clone(),
+                    context.metrics.clone(),
+                ),
+                router: context.router,
+                admission: context.admission,
+                metrics: context.metrics,
+                events: context.events,
+                faults: context.faults,
+                damage_found: context.damage_found,
+                contexts,
+                lifecycle: context.lifecycle,
+            }
         })
     }
 
     /// The context of a request that this node makes itself.
     pub fn background_context(&self, timeout: Duration) -> CallContext {
-        let number = self.background_requests.fetch_add(1, Ordering::Relaxed);
-        self.context(Caller::Background, format!("node-{}-{number}", self.own).into(), timeout)
+        self.contexts.background(timeout)
     }
 
     /// The context of a request that starts at this moment.
     pub fn context(&self, caller: Caller, request_id: Arc<str>, timeout: Duration) -> CallContext {
-        let timeout_ns = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
-        let now_ns = self.clock.monotonic_ns();
-        CallContext::new(caller, request_id, now_ns, now_ns.saturating_add(timeout_ns))
+        self.contexts.start(caller, request_id, timeout)
     }
 
     /// Whether this node leads the catalog, as far as is known.

@@ -57,7 +57,7 @@ impl Service {
         let (table_name, name) = (request.table_name.as_str(), request.index_name.as_str());
         // The node that forwards a search has checked the status, and waited for its writes.
         let is_own = cx.target.is_none();
-        let known = self.table(table_name, cx).await?;
+        let known = self.records.table(table_name, cx).await?;
         if is_own && global_index(&known, name).is_none_or(|it| it.status != IndexStatus::Active) {
             self.current_indexes(known, IfSilent::Fail, cx).await?;
         }
@@ -71,7 +71,7 @@ impl Service {
             Ok((request.prepare(&index)?, index, version))
         };
         let (table, (prepared, index, version)) =
-            self.prepare_for_table(table_name, cx, prepare).await?;
+            self.records.prepare_for_table(table_name, cx, prepare).await?;
         let prefers_leader = is_own && self.await_index(&table, name, cx).await;
         let searching = async {
             // Entries of another version may be incomplete, or have another definition.
@@ -81,7 +81,7 @@ impl Service {
                     .ok_or_else(no_table)
             };
             let (entries, ()) =
-                self.prepare_for_table(&entries_of(table_name, name), cx, check).await?;
+                self.records.prepare_for_table(&entries_of(table_name, name), cx, check).await?;
             let mut search = ReplicaSearch::new(index, entries.schema(), prepared)?;
             search.hidden = table.hidden(self.time.agreed_ms());
             search.effort = table.search_effort(name);

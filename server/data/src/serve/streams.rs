@@ -151,12 +151,12 @@ impl Service {
             let mut streams = record.settings.streams.iter();
             streams.find(|stream| stream.begun_ms == begun).map(|stream| stream.view)
         };
-        let known = self.table(&stream.table_name, cx).await.ok()?;
+        let known = self.records.table(&stream.table_name, cx).await.ok()?;
         if let Some(view) = view(&known.record) {
             return Some(view);
         }
         // The cached record may be older than the stream.
-        view(&self.table_record(&stream.table_name, cx).await.ok()??)
+        view(&self.records.table_record(&stream.table_name, cx).await.ok()??)
     }
 
     /// Reads the next records of a shard, as many as fit into one answer.
@@ -239,7 +239,7 @@ impl Service {
         cx: &CallContext,
     ) -> Result<(Arc<Table>, usize)> {
         let find = |table: &Table| table.index_of_group(GroupId(shard.0)).ok_or_else(no_shard);
-        let found = self.prepare_for_any_table(&stream.table_name, cx, find).await;
+        let found = self.records.prepare_for_any_table(&stream.table_name, cx, find).await;
         found.map_err(|error| match error.code() {
             Some(ErrorCode::TableNotFound) => no_stream(&stream.to_string()),
             _ => error,

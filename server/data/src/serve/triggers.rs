@@ -71,13 +71,13 @@ impl Service {
         version: u64,
         cx: &CallContext,
     ) -> Result<Arc<Table>> {
-        if let Ok(known) = self.table(&spec.table_name, cx).await
+        if let Ok(known) = self.records.table(&spec.table_name, cx).await
             && known.record.id == spec.table_id
             && known.record.settings.version >= version
         {
             return Ok(known);
         }
-        match self.table_record(&spec.table_name, cx).await? {
+        match self.records.table_record(&spec.table_name, cx).await? {
             Some(record) if record.id == spec.table_id => Ok(Arc::new(Table::new(record))),
             _ => Err(unavailable("the table is deleted")),
         }
@@ -97,7 +97,7 @@ impl Service {
         let find = move |table: &Table| {
             table.index_of_group(parent).ok_or_else(|| unavailable("the split is not recorded yet"))
         };
-        let (table, index) = self.prepare_for_any_table(table_name, cx, find).await?;
+        let (table, index) = self.records.prepare_for_any_table(table_name, cx, find).await?;
         if table.partition_at(index).members.is_empty() {
             return Ok(JoinTriggerResponse { has_ended: true, ..JoinTriggerResponse::default() });
         }

@@ -77,7 +77,7 @@ impl Service {
         cx: &CallContext,
     ) -> Result<(TableRecord, StreamRecord)> {
         loop {
-            let table = self.table_record(table_name, cx).await?.ok_or_else(|| {
+            let table = self.records.table_record(table_name, cx).await?.ok_or_else(|| {
                 let what = format!("Requested resource not found: Table: {table_name} not found");
                 Error::new(ErrorKind::ResourceNotFound, what).with_code(ErrorCode::TableNotFound)
             })?;

@@ -41,7 +41,7 @@ pub const fn filters_index(request: &Request) -> bool {
 pub async fn serve(service: &Service, request: &Request, cx: &CallContext) -> Result<Answer> {
     let filtered = filters_index(request).then_some(request);
     if let Some(Request::Scan(scan)) = filtered
-        && let Ok(table) = service.table(&scan.table_name, cx).await
+        && let Ok(table) = service.records.table(&scan.table_name, cx).await
         && let Some(scan) = scan.with_index_filter(table.schema())
     {
         return scan.filter(dispatch(service, &scan.unfiltered, cx).await?);
@@ -49,7 +49,7 @@ pub async fn serve(service: &Service, request: &Request, cx: &CallContext) -> Re
     let answer = dispatch(service, request, cx).await?;
     if let Some(Request::Query(query)) = filtered {
         // Every other error of a query takes precedence, so this check comes after running it.
-        let table = service.table(&query.table_name, cx).await?;
+        let table = service.records.table(&query.table_name, cx).await?;
         query.check_index_filter(table.schema(), &table.global_indexes())?;
     }
     Ok(answer)

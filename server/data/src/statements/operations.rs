@@ -79,7 +79,7 @@ impl ExecuteStatement {
             self.statement.plan(table.schema(), &table.global_and_vector_indexes(), options)
         };
         let name = self.statement.table_name();
-        let (table, mut plan) = service.prepare_for_table(name, cx, plan).await?;
+        let (table, mut plan) = service.records.prepare_for_table(name, cx, plan).await?;
         if self.continues_split.is_some_and(|is_split| is_split != is_finely_split(&plan)) {
             return Err(token::mismatch());
         }

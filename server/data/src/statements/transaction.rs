@@ -96,7 +96,7 @@ impl ExecuteTransaction {
         let mut reasons = vec![CancellationReason::default(); self.elements.len()];
         for (at, Element { statement, returns_old }) in self.elements.iter().enumerate() {
             let plan = |table: &Table| statement.plan(table.schema(), *returns_old);
-            match service.prepare_for_table(statement.table_name(), cx, plan).await {
+            match service.records.prepare_for_table(statement.table_name(), cx, plan).await {
                 Ok((_, TransactPlan::Read(get))) => gets.push(get),
                 Ok((_, TransactPlan::Write(action))) => actions.push(action),
                 Ok(_) => return Err(Error::internal("A statement neither reads nor writes")),

@@ -322,7 +322,7 @@ pub(super) fn admit(node: &NodeParts, caller: &CallerIdentity<'_>) -> Result<(),
     if rejection != Rejection::NotAMember(caller.node) || caller.node == node.id() {
         return Err(rejection);
     }
-    let Some(record) = node.service.node_record_here(caller.node) else {
+    let Some(record) = node.service.records.node_record_here(caller.node) else {
         peers.unknown_callers.notify_one();
         return Err(rejection);
     };

@@ -100,7 +100,7 @@ impl PeerService {
     ) -> Result<Response<wire::ChangedTablesResponse>, Status> {
         let service = &self.node.service;
         let cx = service.background_context(PARTITION_TIMEOUT);
-        let changed = service.changed_tables_here(request.get_ref().since_index, &cx).await;
+        let changed = service.records.changed_tables_here(request.get_ref().since_index, &cx).await;
         Ok(Response::new(changed.unwrap_or_default()))
     }
 
@@ -109,7 +109,7 @@ impl PeerService {
         request: tonic::Request<wire::FollowCatalogRequest>,
     ) -> Result<Response<wire::FollowCatalogResponse>, Status> {
         let cx = self.node.service.background_context(PARTITION_TIMEOUT);
-        let changed = self.node.service.follow_catalog(request.into_inner(), &cx).await;
+        let changed = self.node.service.records.follow_catalog(request.into_inner(), &cx).await;
         let refusal = || Status::failed_precondition("this node does not lead the catalog");
         changed.map(Response::new).ok_or_else(refusal)
     }

@@ -141,7 +141,7 @@ impl Service {
         let mut shares = Vec::new();
         for (name, wanted) in request_items {
             let prepare = |schema: &KeySchema| wanted.prepare(schema);
-            let (table, mut prepared) = self.prepare_for_schema(name, cx, prepare).await?;
+            let (table, mut prepared) = self.records.prepare_for_schema(name, cx, prepare).await?;
             prepared.hidden = table.hidden(self.time.agreed_ms());
             let keys = std::mem::take(&mut prepared.keys).into_iter().map(|key| (key.hash(), key));
             let to_part = |keys| Arc::new(PreparedGets { keys, ..prepared.clone() });

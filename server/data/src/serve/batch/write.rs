@@ -127,10 +127,11 @@ impl Service {
         let mut shares = Vec::new();
         for (name, writes) in request_items {
             let prepare = |schema: &KeySchema| prepare_batch(writes, schema);
-            let (table, prepared) = self.prepare_for_schema(name, cx, prepare).await?;
+            let (table, prepared) = self.records.prepare_for_schema(name, cx, prepare).await?;
             if cx.target.is_none() && self.check_indexes(name, &table, &prepared, cx).await.is_err()
             {
-                let current = self.current_table(table.clone(), IfSilent::UseKnown, cx).await?;
+                let current =
+                    self.records.current_table(table.clone(), IfSilent::UseKnown, cx).await?;
                 self.check_indexes(name, &current, &prepared, cx).await?;
             }
             let writes = prepared.into_iter().map(|it| (it.key.hash(), it));

@@ -121,14 +121,14 @@ impl Service {
 
     /// The table of a place, even while it is being deleted. `None` once it is gone.
     async fn table_of(&self, place: &Place, cx: &CallContext) -> Result<Option<Arc<Table>>> {
-        match self.table(&place.table_name, cx).await {
+        match self.records.table(&place.table_name, cx).await {
             Ok(table) if table.record.id == place.table_id => Ok(Some(table)),
             Err(error) if error.kind() != ErrorKind::ResourceNotFound => Err(error),
             _ => {
                 self.catalog.tables.remove(&place.table_name);
-                let record = Box::pin(self.table_record(&place.table_name, cx)).await?;
+                let record = Box::pin(self.records.table_record(&place.table_name, cx)).await?;
                 let record = record.filter(|record| record.id == place.table_id);
-                Ok(record.map(|record| self.with_splits(Arc::new(Table::new(record)), cx)))
+                Ok(record.map(|record| self.records.with_splits(Arc::new(Table::new(record)), cx)))
             }
         }
     }

@@ -12,18 +12,17 @@ use stator_catalog::partitions;
 use stator_catalog::records::{CATALOG_GROUP, Fields, TableRecord, catalog_schema, record_key};
 use stator_consensus::NodeId;
 use stator_model::key::Key;
+use stator_model::sync::Mutex;
 use stator_model::{EncodedItem, Result};
 use stator_proto::peer::v1 as wire;
 use stator_replicas::Replica;
 use stator_storage::key::primary_key;
 use stator_storage::partition::get;
 
-use super::CatalogRoute;
-use crate::context::{CallContext, Freshness};
+use super::{CatalogRoute, Records};
+use crate::context::CallContext;
 use crate::errors::unavailable;
 use crate::formats::WITH_SPLITS;
-use crate::routing::Attempt;
-use crate::serve::Service;
 
 /// How long the catalog's leader may take to answer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,13 +34,13 @@ const NAMES_MAX: usize = 256;
 impl FollowerTransport for CatalogRoute<'_> {
     fn changes(&self, since: u64) -> BoxFuture<'_, Result<Changes>> {
         Box::pin(async move {
-            let Self { service, cx, .. } = self;
-            if service.catalog.written_format() >= WITH_SPLITS {
-                return service.changed_records(since, cx).await.map(from_wire);
+            let Self { records, cx, .. } = self;
+            if records.catalog.written_format() >= WITH_SPLITS {
+                return records.changed_records(since, cx).await.map(from_wire);
             }
             // The leader may run a version that lacks this call, too.
             let wire::ChangedTablesResponse { index, is_complete, names } =
-                service.changed_tables(since, cx).await.unwrap_or_default();
+                records.changed_tables(since, cx).await.unwrap_or_default();
             Ok(if is_complete {
                 Changes::Tables { index, names }
             } else {
@@ -51,15 +50,15 @@ impl FollowerTransport for CatalogRoute<'_> {
     }
 
     fn table_changed(&self, old: Option<&TableRecord>, new: Option<&TableRecord>) {
-        self.service.events.compare_tables(old, new);
+        self.records.events.compare_tables(old, new);
     }
 
     fn listed(&self) {
-        self.service.metrics.catalog_listed();
+        self.records.metrics.catalog_listed();
     }
 }
 
-impl Service {
+impl Records {
     /// Asks the catalog's leader for the changed records, if need be through another node.
     async fn changed_records(
         &self,
@@ -80,7 +79,7 @@ impl Service {
                 return Ok(answer);
             }
             // Any routed read waits for a leader, and finds it.
-            self.records(cx).copies().await?;
+            self.client(cx).copies().await?;
         }
         Err(unavailable("The catalog did not answer in time"))
     }
@@ -110,13 +109,9 @@ impl Service {
             return self.router.peers.as_ref()?.follow_catalog(node, request, timeout).await.ok();
         }
         let replica = self.replicas.get(CATALOG_GROUP)?;
-        let source = LocalCatalog { service: self, replica: &replica };
-        let read = || std::future::ready(Ok(changes_since(&source, request.since_index).ok()));
-        let Attempt::Done(Ok(changes)) =
-            self.read_here(&replica, Freshness::Strong, cx, read).await
-        else {
-            return None;
-        };
+        let source = LocalCatalog { records: self, replica: &replica };
+        let read = || changes_since(&source, request.since_index).ok();
+        let changes = self.read_as_leader(&replica, cx, read).await?;
         changes.map(to_wire)
     }
 
@@ -145,13 +140,8 @@ impl Service {
         Box::pin(async move {
             let replica = self.replicas.get(CATALOG_GROUP)?;
             let journal = &self.replicas.catalog_changes;
-            let read =
-                || std::future::ready(Ok(journal.since(since_index, replica.view.applied())));
-            let Attempt::Done(Ok(changed)) =
-                self.read_here(&replica, Freshness::Strong, cx, read).await
-            else {
-                return None;
-            };
+            let read = || journal.since(since_index, replica.view.applied());
+            let changed = self.read_as_leader(&replica, cx, read).await?;
             let names =
                 changed.keys.filter(|_| since_index > 0).and_then(|keys| table_names(&keys));
             let names = names.filter(|names| names.len() <= NAMES_MAX);
@@ -163,11 +153,23 @@ impl Service {
             })
         })
     }
+
+    /// Returns the result of `read` as a strong read. `None` unless this node leads the catalog.
+    async fn read_as_leader<T: Send>(
+        &self,
+        replica: &Replica,
+        cx: &CallContext,
+        read: impl Fn() -> T + Sync,
+    ) -> Option<T> {
+        let (source, last) = (self.source.upgrade()?, Mutex::new(None));
+        let is_valid = source.read_as_leader(replica, cx, &|| *last.lock() = Some(read())).await;
+        last.into_inner().filter(|_| is_valid)
+    }
 }
 
 /// This node's replica of the catalog.
 struct LocalCatalog<'a> {
-    service: &'a Service,
+    records: &'a Records,
     replica: &'a Replica,
 }
 
@@ -175,7 +177,7 @@ impl ChangeSource for LocalCatalog<'_> {
     type Key = Bytes;
 
     fn writes_since(&self, index: u64) -> Writes<Bytes> {
-        self.service.replicas.catalog_changes.writes_since(index, self.replica.view.applied())
+        self.records.replicas.catalog_changes.writes_since(index, self.replica.view.applied())
     }
 
     fn name_of(&self, key: &Bytes) -> Option<RecordName> {
@@ -184,7 +186,7 @@ impl ChangeSource for LocalCatalog<'_> {
 
     fn read(&self, (kind, id): &RecordName) -> Result<Option<EncodedItem>> {
         let key = Key::of_key_attributes(&catalog_schema(), &record_key(kind, id))?;
-        let item = get(self.service.engine.as_ref(), &self.replica.spec, &key);
+        let item = get(self.records.engine.as_ref(), &self.replica.spec, &key);
         item.map_err(|_| unavailable("The catalog cannot be read"))
     }
 }

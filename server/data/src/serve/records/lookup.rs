@@ -18,12 +18,12 @@ use stator_model::schema::{KeySchema, TableStatus};
 use stator_model::{Error, ErrorKind, Item, Result};
 use stator_storage::partition::{get, query};
 
+use super::Records;
 use crate::catalog::table::Table;
 use crate::catalog::table_cache::CachedTable;
 use crate::context::CallContext;
 use crate::context::Caller;
 use crate::errors::unavailable;
-use crate::serve::Service;
 
 /// How long the catalog may take to refresh a cached record.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
@@ -47,7 +47,7 @@ pub(in crate::serve) fn no_table() -> Error {
     error.with_code(ErrorCode::TableNotFound)
 }
 
-impl Service {
+impl Records {
     /// The catalog's own table, with the newest members that this node knows.
     pub fn catalog_table(&self) -> Arc<Table> {
         self.own_catalog().1
@@ -77,7 +77,7 @@ impl Service {
     /// Returns the table for a client's request, and the request as prepared for its key schema.
     ///
     /// # Errors
-    /// The errors of [`Service::table`] and of `prepare`.
+    /// The errors of [`Records::table`] and of `prepare`.
     pub(crate) async fn prepare_for_schema<T>(
         &self,
         name: &str,
@@ -91,7 +91,7 @@ impl Service {
     /// `prepare` on it.
     ///
     /// # Errors
-    /// The errors of [`Service::table`] and of `prepare`.
+    /// The errors of [`Records::table`] and of `prepare`.
     pub async fn prepare_for_table<T>(
         &self,
         name: &str,
@@ -192,12 +192,12 @@ impl Service {
         let timeout = REFRESH_TIMEOUT + allowance;
         let soon_ns = now_ns.saturating_add(timeout.as_nanos() as u64);
         if self.catalog.tables.claim_refresh(&table.record.name, soon_ns)
-            && let Some(service) = self.this.upgrade()
+            && let Some(source) = self.source.upgrade()
         {
-            let (table, cx) = (table.clone(), self.background_context(timeout));
+            let (table, cx) = (table.clone(), self.contexts.background(timeout));
             self.executor.spawn(Box::pin(async move {
-                let name = &table.record.name;
-                drop(service.fetch_table(name, Some(&table), IfSilent::Fail, timeout, &cx).await);
+                let (records, name) = (source.reader(), &table.record.name);
+                drop(records.fetch_table(name, Some(&table), IfSilent::Fail, timeout, &cx).await);
             }));
         }
     }
@@ -271,7 +271,7 @@ impl Service {
 
     /// Reads a table's record from the catalog's leader.
     pub async fn table_record(&self, name: &str, cx: &CallContext) -> Result<Option<TableRecord>> {
-        self.records(cx).table(name).await
+        self.client(cx).table(name).await
     }
 
     /// Reads the record of an active table from the replica of the catalog on this node.

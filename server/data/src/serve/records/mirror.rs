@@ -11,18 +11,18 @@ use stator_catalog::records::{NodeRecord, TableRecord};
 use stator_model::Result;
 use tokio::sync::{Mutex, MutexGuard};
 
+use super::Records;
 use crate::catalog::table::Table;
 use crate::context::CallContext;
 use crate::errors::unavailable;
 use crate::formats::WITH_SPLITS;
-use crate::serve::Service;
 
 /// Reading a table with up to this many partitions costs about as much as asking for changes.
 const FEW_PARTITIONS: usize = 16;
 
 /// This node's copy of the records.
 #[derive(Default)]
-pub(crate) struct Mirror {
+pub(super) struct Mirror {
     state: Mutex<MirrorState>,
     /// Counts the updates that have started.
     updates: AtomicU64,
@@ -35,7 +35,7 @@ struct MirrorState {
     update: u64,
 }
 
-impl Service {
+impl Records {
     /// Calls `read` on the records of all tables. They contain every write that ended before this
     /// call.
     ///
@@ -60,10 +60,10 @@ impl Service {
     ) -> BoxFuture<'a, Result<Arc<Vec<NodeRecord>>>> {
         Box::pin(async move {
             if self.catalog.written_format() < WITH_SPLITS {
-                return self.records(cx).all_nodes().await.map(Arc::new);
+                return self.client(cx).all_nodes().await.map(Arc::new);
             }
             let mut state = self.current_mirror(cx).await?;
-            let records = self.records(&self.starting_now(cx));
+            let records = self.client(&self.starting_now(cx));
             state.follower.nodes(&records).await
         })
     }
@@ -101,7 +101,7 @@ impl Service {
         follower: &'a mut Follower,
         cx: &CallContext,
     ) -> BoxFuture<'a, Result<()>> {
-        let records = self.records(&self.starting_now(cx));
+        let records = self.client(&self.starting_now(cx));
         Box::pin(async move { follower.update(&records).await })
     }
 

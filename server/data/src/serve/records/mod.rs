@@ -1,4 +1,5 @@
-//! Reads and writes the catalog's records, which are routed like the items of any other table.
+//! [`Records`] reads and writes the catalog's records. They are items, which a [`RecordSource`]
+//! routes like those of any other table.
 //!
 //! [`lookup`] finds the table for a request, [`mirror`] keeps a copy of all table records,
 //! [`changes`] carries its updates, and [`polling`] waits for a change.
@@ -10,39 +11,120 @@ mod polling;
 mod table_ids;
 mod truncation;
 
+use std::sync::{Arc, Weak};
+
 use futures::future::BoxFuture;
 use stator_catalog::client::{CatalogClient, CatalogTransport, ItemFuture};
-use stator_model::Result;
-use stator_model::api::{DeleteItem, GetItem, PutItem, Query, QueryAnswer, UpdateItem};
+use stator_consensus::NodeId;
+use stator_model::api::{DeleteItem, GetItem, Operation, PutItem, Query, QueryAnswer, UpdateItem};
+use stator_model::{Answer, Request, Result};
+use stator_replicas::runtime::Executor;
+use stator_replicas::{Replica, Replicas, Resources};
+use stator_storage::engine::Engine;
 
-pub(super) use self::mirror::Mirror;
+use self::mirror::Mirror;
 pub use self::polling::poll_pause;
+use crate::catalog::state::Catalog;
+use crate::clock::Clock;
 use crate::context::CallContext;
-use crate::serve::Service;
+use crate::errors::unavailable;
+use crate::events::Events;
+use crate::metrics::Metrics;
+use crate::routing::{Router, answer_of};
+use crate::serve::ServiceContext;
+use crate::serve::contexts::Contexts;
+
+/// Serves the items that hold the records.
+pub(super) trait RecordSource: Send + Sync {
+    /// Serves a request for items, on whichever node they are.
+    fn send<'a>(
+        &'a self,
+        request: &'a Request,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<Answer>>;
+
+    /// Calls `read`, maybe more than once. Returns whether the last call was a valid strong read.
+    fn read_as_leader<'a>(
+        &'a self,
+        replica: &'a Replica,
+        cx: &'a CallContext,
+        read: &'a (dyn Fn() + Sync),
+    ) -> BoxFuture<'a, bool>;
+
+    /// The records that use this source. A task that outlives its request holds only the source.
+    fn reader(&self) -> &Records;
+}
+
+/// The catalog's records, as this node reads and writes them.
+pub struct Records {
+    own: NodeId,
+    clock: Arc<dyn Clock>,
+    executor: Arc<dyn Executor>,
+    engine: Arc<dyn Engine>,
+    replicas: Arc<Replicas>,
+    catalog: Arc<Catalog>,
+    router: Arc<Router>,
+    metrics: Arc<Metrics>,
+    events: Arc<Events>,
+    contexts: Arc<Contexts>,
+    mirror: Mirror,
+    source: Weak<dyn RecordSource>,
+}
+
+impl Records {
+    pub(super) fn new(
+        resources: &Resources,
+        context: &ServiceContext,
+        contexts: Arc<Contexts>,
+        source: Weak<dyn RecordSource>,
+    ) -> Self {
+        Self {
+            own: resources.own,
+            clock: resources.runtime.clock.clone(),
+            executor: resources.runtime.executor.clone(),
+            engine: resources.engine.clone(),
+            replicas: resources.replicas.clone(),
+            catalog: context.catalog.clone(),
+            router: context.router.clone(),
+            metrics: context.metrics.clone(),
+            events: context.events.clone(),
+            contexts,
+            mirror: Mirror::default(),
+            source,
+        }
+    }
+
+    /// Returns a client for the catalog's records.
+    pub fn client(&self, cx: &CallContext) -> CatalogClient<CatalogRoute<'_>> {
+        CatalogClient(CatalogRoute { records: self, cx: cx.to_catalog(), may_be_stale: false })
+    }
+
+    /// Returns a client that lists records without a quorum of the catalog. They may be outdated.
+    pub fn stale_client(&self, cx: &CallContext) -> CatalogClient<CatalogRoute<'_>> {
+        CatalogClient(CatalogRoute { may_be_stale: true, ..self.client(cx).0 })
+    }
+}
 
 /// Sends requests to the catalog, with the deadline of the request that needs them.
 pub struct CatalogRoute<'a> {
-    service: &'a Service,
+    records: &'a Records,
     cx: CallContext,
     /// Whether any replica may answer a listing.
     may_be_stale: bool,
 }
 
-impl Service {
-    /// Returns a client for the catalog's records.
-    pub fn records(&self, cx: &CallContext) -> CatalogClient<CatalogRoute<'_>> {
-        CatalogClient(CatalogRoute { service: self, cx: cx.to_catalog(), may_be_stale: false })
-    }
-
-    /// Returns a client that lists records without a quorum of the catalog. They may be outdated.
-    pub fn stale_records(&self, cx: &CallContext) -> CatalogClient<CatalogRoute<'_>> {
-        CatalogClient(CatalogRoute { may_be_stale: true, ..self.records(cx).0 })
+impl CatalogRoute<'_> {
+    async fn send<O: Operation>(&self, request: O) -> Result<O::Answer> {
+        let source = self.records.source.upgrade();
+        let source = source.ok_or_else(|| unavailable("the node is stopping"))?;
+        let request: Request = request.into();
+        answer_of::<O>(source.send(&request, &self.cx).await?)
     }
 }
 
 impl CatalogTransport for CatalogRoute<'_> {
     fn get(&self, request: GetItem) -> ItemFuture<'_> {
-        Box::pin(async move { Ok(self.service.get_item(&request, &self.cx).await?.item) })
+        Box::pin(async move { Ok(self.send(request).await?.item) })
     }
 
     fn put(&self, request: PutItem) -> ItemFuture<'_> {
@@ -53,19 +135,19 @@ impl CatalogTransport for CatalogRoute<'_> {
                 .is_ok_and(|item| stator_catalog::saved::RecordKind::of(&item).is_some()),
             "add this kind to `RecordKind`: {request:?}"
         );
-        Box::pin(async move { Ok(self.service.write(&request, &self.cx).await?.attributes) })
+        Box::pin(async move { Ok(self.send(request).await?.attributes) })
     }
 
     fn update(&self, request: UpdateItem) -> ItemFuture<'_> {
-        Box::pin(async move { Ok(self.service.write(&request, &self.cx).await?.attributes) })
+        Box::pin(async move { Ok(self.send(request).await?.attributes) })
     }
 
     fn delete(&self, request: DeleteItem) -> ItemFuture<'_> {
-        Box::pin(async move { Ok(self.service.write(&request, &self.cx).await?.attributes) })
+        Box::pin(async move { Ok(self.send(request).await?.attributes) })
     }
 
     fn query(&self, request: Query) -> BoxFuture<'_, Result<QueryAnswer>> {
         let request = Query { consistent_read: Some(!self.may_be_stale), ..request };
-        Box::pin(async move { self.service.query(&request, &self.cx).await })
+        Box::pin(async move { self.send(request).await })
     }
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
+use super::Records;
 use crate::context::CallContext;
-use crate::serve::Service;
 
 /// The longest time for which an answer is held.
 const HOLD_MAX: Duration = Duration::from_secs(5);
@@ -18,7 +18,7 @@ pub fn poll_pause(elapsed: Duration, longest: Duration) -> Duration {
     (elapsed / 4).max(Duration::from_micros(1)).min(longest)
 }
 
-impl Service {
+impl Records {
     /// Repeats `check` until it returns a value, for at most `limit`. On the catalog's leader, each
     /// write to the catalog causes a check at once.
     pub async fn poll_catalog<T, F: Future<Output = Option<T>>>(

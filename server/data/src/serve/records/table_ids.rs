@@ -12,13 +12,13 @@ use stator_model::api::UpdateItem;
 use stator_model::{AttributeValue, Number, Result};
 use stator_replicas::lifecycle::lost_quorum::INDEX_STEP;
 
+use super::Records;
 use crate::context::CallContext;
-use crate::serve::Service;
 
 /// How many ids are left out after a loss.
 const GAP: u64 = 100_000;
 
-impl Service {
+impl Records {
     /// Returns the id for a new table.
     pub fn new_table_id<'a>(&'a self, cx: &'a CallContext) -> BoxFuture<'a, Result<u32>> {
         Box::pin(async move {
@@ -26,13 +26,13 @@ impl Service {
             if era > 0 {
                 self.skip_forgotten_ids(era, cx).await?;
             }
-            self.records(cx).next_table_id().await
+            self.client(cx).next_table_id().await
         })
     }
 
     /// Leaves the gap, unless the counter has one for this `era`.
     async fn skip_forgotten_ids(&self, era: u64, cx: &CallContext) -> Result<()> {
-        let records = self.records(cx);
+        let records = self.client(cx);
         let counter = records.get(record_key("counter", "table")).await?.unwrap_or_default();
         let read = |name: &str| {
             counter.get(name).and_then(AttributeValue::as_n).and_then(Number::to_u64).unwrap_or(0)

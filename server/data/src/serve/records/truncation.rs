@@ -8,14 +8,14 @@ use stator_model::Result;
 use stator_model::error::Applied;
 use stator_model::schema::TableStatus;
 
+use super::Records;
 use super::lookup::no_table;
 use crate::catalog::table::Table;
 use crate::context::{CallContext, Caller};
 use crate::errors::unavailable;
 use crate::routing::not_here;
-use crate::serve::Service;
 
-impl Service {
+impl Records {
     /// Returns the table once `is_pending` is false for it. Only clients wait.
     pub(in crate::serve) fn await_truncation<'a>(
         &'a self,

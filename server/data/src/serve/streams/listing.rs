@@ -28,7 +28,7 @@ impl Service {
         cx: &CallContext,
     ) -> Result<ListStreamsAnswer> {
         let tables = match &request.table_name {
-            Some(name) => self.table_record(name, cx).await?.into_iter().collect(),
+            Some(name) => self.records.table_record(name, cx).await?.into_iter().collect(),
             None => self.records(cx).tables().await?,
         };
         let start = request.exclusive_start_stream_arn.as_deref().map(str::parse::<StreamArn>);
@@ -76,7 +76,8 @@ impl Service {
     ) -> Result<DescribeStreamAnswer> {
         let unknown = || no_stream(&request.stream_arn);
         let arn: StreamArn = request.stream_arn.parse().map_err(|_| unknown())?;
-        let mut table = self.table_record(&arn.table_name, cx).await?.ok_or_else(unknown)?;
+        let mut table =
+            self.records.table_record(&arn.table_name, cx).await?.ok_or_else(unknown)?;
         let stream = self.readable(&table).find(|stream| label(stream.begun_ms) == arn.label);
         let stream = *stream.ok_or_else(unknown)?;
         let (wanted_parent, after) = selection(request)?;
@@ -150,10 +151,10 @@ impl Service {
         }
         let (name, id) = (table.name.as_str(), table.id);
         let settled = || async move {
-            let current = self.table_record(name, cx).await.ok()?.filter(|it| it.id == id);
+            let current = self.records.table_record(name, cx).await.ok()?.filter(|it| it.id == id);
             current.as_ref().is_none_or(is_settled).then_some(current)
         };
-        let current = self.poll_catalog(self.hold_limit(cx), settled).await;
+        let current = self.records.poll_catalog(self.records.hold_limit(cx), settled).await;
         current.ok_or_else(|| unavailable("A shard of the stream is splitting: try again"))
     }
 }

@@ -63,7 +63,7 @@ impl Service {
                 Err(error) if is_reported(&error) => Err(error),
                 prepared => Ok(prepared.ok()),
             };
-            match self.prepare_for_table(table_name(request), cx, prepare).await {
+            match self.records.prepare_for_table(table_name(request), cx, prepare).await {
                 Ok((table, Some((key, prepared)))) => items.push(Planned { table, key, prepared }),
                 Ok((_, None)) => {}
                 Err(error) if is_refusal(&error) => return Err(error),

@@ -131,7 +131,7 @@ impl<'a> FaultyItems<'a> {
         request.validate().ok()?;
         let mut targets = Vec::new();
         for name in request.table_names() {
-            let table = self.node.service.table(name, cx).await.ok()?;
+            let table = self.node.service.records.table(name, cx).await.ok()?;
             let index_name = match request {
                 Request::Query(it) => it.index_name.clone(),
                 Request::Scan(it) => it.index_name.clone(),

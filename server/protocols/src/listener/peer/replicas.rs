@@ -38,7 +38,7 @@ impl PeerService {
         let names: Vec<_> = names.collect();
         // A replica of the catalog is removed only once this node knows itself that it has left the
         // group.
-        let catalog = self.node.service.catalog_table();
+        let catalog = self.node.service.records.catalog_table();
         let has_left =
             |name: &ReplicaName| catalog.partitions()[0].has_removed(self.node.id(), name.added_at);
         if names.iter().any(|name| name.group == CATALOG_GROUP && !has_left(name)) {

@@ -1,0 +1,96 @@
+//! Connects the parts of a [`Service`] to it.
+//!
+//! A part does not know the service. It declares what it needs from it as a trait, and holds a weak
+//! reference to that. A task of a part holds the service, which keeps the data directory locked.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use stator_catalog::client::CatalogClient;
+use stator_catalog::mirror::TableMirror;
+use stator_catalog::records::TableRecord;
+use stator_consensus::Configuration;
+use stator_model::{Answer, Request, Result};
+use stator_replicas::Replica;
+
+use super::records::{CatalogRoute, RecordSource, Records};
+use crate::context::{CallContext, Freshness};
+use crate::routing::Attempt;
+use crate::serve::Service;
+
+/// Short forms of the calls that most features make.
+impl Service {
+    /// See [`Records::client`].
+    pub fn records(&self, cx: &CallContext) -> CatalogClient<CatalogRoute<'_>> {
+        self.records.client(cx)
+    }
+
+    /// See [`Records::table_record`].
+    pub fn table_record(
+        &self,
+        name: &str,
+        cx: &CallContext,
+    ) -> impl Future<Output = Result<Option<TableRecord>>> {
+        self.records.table_record(name, cx)
+    }
+
+    /// See [`Records::read_tables`].
+    pub fn read_tables<T>(
+        &self,
+        cx: &CallContext,
+        read: impl FnOnce(&TableMirror) -> T,
+    ) -> impl Future<Output = Result<T>> {
+        self.records.read_tables(cx, read)
+    }
+
+    /// See [`Records::poll_catalog`].
+    pub fn poll_catalog<T, F: Future<Output = Option<T>>>(
+        &self,
+        limit: Duration,
+        check: impl Fn() -> F,
+    ) -> impl Future<Output = Option<T>> {
+        self.records.poll_catalog(limit, check)
+    }
+
+    /// See [`Records::hold_limit`].
+    pub fn hold_limit(&self, cx: &CallContext) -> Duration {
+        self.records.hold_limit(cx)
+    }
+
+    /// See [`Records::catalog_configuration`].
+    pub fn catalog_configuration(&self) -> Arc<Configuration> {
+        self.records.catalog_configuration()
+    }
+}
+
+impl RecordSource for Service {
+    fn send<'a>(
+        &'a self,
+        request: &'a Request,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<Answer>> {
+        self.perform_request(request, cx)
+    }
+
+    fn read_as_leader<'a>(
+        &'a self,
+        replica: &'a Replica,
+        cx: &'a CallContext,
+        read: &'a (dyn Fn() + Sync),
+    ) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let read = || {
+                read();
+                ready(Ok(()))
+            };
+            let attempt = self.read_here(replica, Freshness::Strong, cx, read).await;
+            matches!(attempt, Attempt::Done(Ok(())))
+        })
+    }
+
+    fn reader(&self) -> &Records {
+        &self.records
+    }
+}
