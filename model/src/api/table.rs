@@ -170,7 +170,7 @@ macro_rules! with_operations {
                     permission: ListStreams on Stream,
                     tables: { |it| it.table_name.as_ref() },
                 } {
-                    handler: service.list_streams,
+                    handler: streams.list_streams,
                     messages: ListStreamsRequest -> ListStreamsResponse,
                     rpc: [list_streams], peer_id: [ListStreams],
                 }
@@ -180,7 +180,7 @@ macro_rules! with_operations {
                     permission: DescribeStream on Stream,
                     tables: { |it| [table_name_in(&it.stream_arn)] },
                 } {
-                    handler: service.describe_stream,
+                    handler: streams.describe_stream,
                     messages: DescribeStreamRequest -> DescribeStreamResponse,
                     rpc: [describe_stream], peer_id: [DescribeStream],
                 }
@@ -190,7 +190,7 @@ macro_rules! with_operations {
                     permission: GetShardIterator on Stream,
                     tables: { |it| [table_name_in(&it.stream_arn)] },
                 } {
-                    handler: service.get_shard_iterator,
+                    handler: streams.get_shard_iterator,
                     messages: GetShardIteratorRequest -> GetShardIteratorResponse,
                     rpc: [get_shard_iterator], peer_id: [GetShardIterator],
                 }
@@ -200,7 +200,7 @@ macro_rules! with_operations {
                     permission: GetRecords on Stream,
                     tables: { |it| [table_name_in(&it.shard_iterator)] },
                 } {
-                    handler: service.get_records,
+                    handler: streams.get_records,
                     messages: GetRecordsRequest -> GetRecordsResponse,
                     rpc: [get_records], peer_id: [GetRecords],
                 }
@@ -240,7 +240,7 @@ macro_rules! with_operations {
                     permission: GetRecords on Stream,
                     tables: { |it| [&it.table_name] },
                 } {
-                    handler: service.watch,
+                    handler: streams.watch,
                     messages: WatchRequest -> WatchResponse,
                     rpc: [watch_once], peer_id: [Watch],
                 }

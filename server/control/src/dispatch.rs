@@ -10,6 +10,7 @@ use crate::parts::NodeParts;
 /// Returns the future of a handler, if a feature has that handler and the request is for it.
 macro_rules! return_if_handled {
     (service.$($of_the_service:tt)*) => {};
+    (streams.$($of_the_service:tt)*) => {};
     (
         $part:ident.$handler:ident $(($extra:expr))?,
         $name:ident, $node:expr, $request:expr, $cx:expr

@@ -45,7 +45,7 @@ impl Membership {
             return Vec::new();
         }
         let now_ms = self.resources.runtime.clock.wall_ms();
-        let timing = SplitTiming::new(now_ms, self.service.stream_retention_ms());
+        let timing = SplitTiming::new(now_ms, self.service.streams.retention_ms());
         describe_splits(cluster, &timing)
     }
 }

@@ -262,7 +262,7 @@ impl TableOperations {
         let mut settings = SettingsRecord::default();
         if let Some(view) = request.stream {
             self.catalog.check_format(WITH_CHANGES)?;
-            settings = settings.with_stream(view, created_ms, self.service.stream_retention_ms());
+            settings = settings.with_stream(view, created_ms, self.service.streams.retention_ms());
         }
         if !request.global_indexes.is_empty() {
             self.catalog.check_format(WITH_FEEDS)?;
@@ -279,7 +279,7 @@ impl TableOperations {
         match (switch, settings.stream()) {
             (StreamSwitch::On(view), None) => {
                 self.catalog.check_format(WITH_CHANGES)?;
-                Ok(settings.with_stream(view, now_ms, self.service.ended_streams_kept_ms()))
+                Ok(settings.with_stream(view, now_ms, self.service.streams.ended_kept_ms()))
             }
             (StreamSwitch::Off, Some(_)) => Ok(settings.without_stream(now_ms)),
             (StreamSwitch::On(_), Some(_)) => Err(Error::validation(format!(

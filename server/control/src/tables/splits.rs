@@ -144,7 +144,7 @@ impl TableOperations {
     }
 
     fn splits_of(&self, table: &TableRecord) -> SplitsDescription {
-        let timing = SplitTiming::new(self.clock.wall_ms(), self.service.stream_retention_ms());
+        let timing = SplitTiming::new(self.clock.wall_ms(), self.service.streams.retention_ms());
         let mut described = describe(table, &timing);
         if self.status.peers.is_none() {
             (described.is_automatic, described.has_fixed_stream) = (false, false);

@@ -1,4 +1,4 @@
-//! Passes a typed request to its handler in [`Service`].
+//! Passes a typed request to its handler in [`Service`], or in its streams.
 //!
 //! The futures are boxed, so that the handlers and their routing are compiled only in this crate.
 
@@ -14,7 +14,8 @@ use crate::serve::Service;
 /// The future of a handler.
 pub type Answering<'a> = BoxFuture<'a, Result<Answer>>;
 
-/// Returns the future of a handler, if the service has that handler and the request is for it.
+/// Returns the future of a handler, if the service or its streams have that handler and the request
+/// is for it.
 macro_rules! return_if_handled {
     (service.$handler:ident, $name:ident, $service:expr, $request:expr, $cx:expr) => {
         if let Request::$name(it) = $request {
@@ -22,6 +23,9 @@ macro_rules! return_if_handled {
                 Box::pin($service.$handler(it, $cx).map_ok(|answer| Answer::$name(answer.into())))
             }));
         }
+    };
+    (streams.$handler:ident, $name:ident, $service:expr, $request:expr, $cx:expr) => {
+        return_if_handled!(service.$handler, $name, $service.streams, $request, $cx);
     };
     ($($of_a_feature:tt)*) => {};
 }

@@ -4,6 +4,7 @@
 //! or by another node ([`routing`](crate::routing)). Its [`parts`] are types of their own:
 //!
 //! - [`Records`] looks up tables, and reads and writes the catalog's records.
+//! - [`Streams`] serves the operations on streams, and Watch.
 
 mod batch;
 mod closing;
@@ -29,11 +30,10 @@ mod remote_clocks;
 mod search;
 mod settings;
 mod stages;
-pub(crate) mod streams;
+pub mod streams;
 mod transactions;
 mod triggers;
 mod upkeep;
-mod watch;
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -57,6 +57,7 @@ pub use self::one_turn::in_one_turn;
 use self::recent_writes::RecentWrites;
 use self::records::Records;
 use self::remote_clocks::RemoteClocks;
+use self::streams::Streams;
 use self::transactions::RecentTokens;
 use crate::catalog::state::Catalog;
 use crate::clock::Clock;
@@ -86,6 +87,7 @@ pub struct Service {
     pub(crate) disk_space: Arc<DiskSpace>,
     pub catalog: Arc<Catalog>,
     pub records: Arc<Records>,
+    pub streams: Streams,
     remote_clocks: RemoteClocks,
     feeds: Arc<FeedProgress>,
     archives: Arc<Archives>,
@@ -131,6 +133,7 @@ impl Service {
         Arc::new_cyclic(|this: &Weak<Self>| {
             let records =
                 Arc::new(Records::new(resources, &context, contexts.clone(), this.clone()));
+            let streams = Streams::new(resources, &context, records.clone(), this.clone());
             Self {
                 this: this.clone(),
                 own: resources.own,
@@ -145,6 +148,7 @@ impl Service {
                 disk_space: resources.disk_space.clone(),
                 catalog: context.catalog,
                 records,
+                streams,
                 remote_clocks: RemoteClocks::default(),
                 feeds: context.feeds,
                 archives: context.archives,
@@ -186,16 +190,5 @@ impl Service {
     /// The applied index of this node's replica of the catalog, if it has one.
     pub fn catalog_applied(&self) -> Option<u64> {
         self.replicas.get(CATALOG_GROUP).map(|replica| replica.view.applied())
-    }
-
-    /// How long changes are kept for streams, in milliseconds.
-    pub fn stream_retention_ms(&self) -> u64 {
-        u64::try_from(self.config.stream_retention.as_millis()).unwrap_or(u64::MAX)
-    }
-
-    /// How long disabled streams are kept, in milliseconds. Forever while the nodes' clocks do not
-    /// agree.
-    pub fn ended_streams_kept_ms(&self) -> u64 {
-        self.time.agreed_ms().map_or(u64::MAX, |_| self.stream_retention_ms())
     }
 }

@@ -12,13 +12,20 @@ use stator_catalog::client::CatalogClient;
 use stator_catalog::mirror::TableMirror;
 use stator_catalog::records::TableRecord;
 use stator_consensus::Configuration;
+use stator_model::api::{Scan, ScanAnswer};
 use stator_model::{Answer, Request, Result};
 use stator_replicas::Replica;
+use stator_storage::engine::Reader;
 
+use super::local::Items;
 use super::records::{CatalogRoute, RecordSource, Records};
+use super::streams::{ShardRead, StreamSource};
 use crate::context::{CallContext, Freshness};
 use crate::routing::Attempt;
 use crate::serve::Service;
+
+/// How long a read of a stream waits for the writes of transactions that may have been answered.
+const FINISH_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Short forms of the calls that most features make.
 impl Service {
@@ -92,5 +99,39 @@ impl RecordSource for Service {
 
     fn reader(&self) -> &Records {
         &self.records
+    }
+}
+
+impl StreamSource for Service {
+    fn read_change_log<'a>(
+        &'a self,
+        replica: &'a Replica,
+        read: &'a ShardRead,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Attempt<Answer>> {
+        Box::pin(async move {
+            drop(tokio::time::timeout(FINISH_TIMEOUT, self.await_finishes(replica)).await);
+            let read = || {
+                let (engine, spec, read) =
+                    (self.engine.clone(), replica.spec.clone(), read.clone());
+                // Read the applied index before taking the engine's snapshot, and read only up to
+                // it: later entries may be only partly visible.
+                let through = replica.view.applied();
+                self.pooled(cx, move || {
+                    let view = engine.snapshot();
+                    let reader: &dyn Reader = view.as_deref().unwrap_or(engine.as_ref());
+                    read.run(reader, &spec, through)
+                })
+            };
+            self.read_items_here(replica, Freshness::Strong, Items::Changes, cx, read).await
+        })
+    }
+
+    fn scan_items<'a>(
+        &'a self,
+        scan: &'a Scan,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<ScanAnswer>> {
+        Box::pin(self.scan(scan, cx))
     }
 }

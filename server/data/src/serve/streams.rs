@@ -1,4 +1,4 @@
-//! ListStreams, DescribeStream, GetShardIterator and GetRecords.
+//! [`Streams`] serves ListStreams, DescribeStream, GetShardIterator, GetRecords and Watch.
 //!
 //! A stream consists of the changes between two entries of each partition's change log, with one
 //! shard for each partition. The catalog knows the streams, and the partitions know where they
@@ -9,10 +9,11 @@
 
 mod lineage;
 mod listing;
+mod source;
+mod watch;
 
 use std::str::FromStr;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
 use stator_catalog::records::TableRecord;
@@ -26,25 +27,25 @@ use stator_model::error::ErrorCode;
 use stator_model::limits::{GET_RECORDS_BYTES_MAX, GET_RECORDS_MAX, SHARD_ITERATOR_MS};
 use stator_model::schema::StreamView;
 use stator_model::stream::{SequenceNumber, ShardId, ShardIterator, StartTime, StreamArn};
-use stator_model::{Error, ErrorKind, Result};
-use stator_replicas::Replica;
+use stator_model::{Answer, Error, ErrorKind, Result};
 use stator_replicas::stream_record::record;
-use stator_storage::engine::Reader;
+use stator_replicas::{Replica, Resources};
 use stator_storage::item::Region;
 use stator_storage::partition::read::ReadError;
 use stator_storage::partition::{ChangePosition, PartitionSpec, StreamShard};
 
 use self::lineage::END;
+pub(super) use self::source::{ShardRead, StreamSource};
+use crate::catalog::state::Catalog;
 use crate::catalog::table::Table;
-use crate::clock::cluster::APART_MAX_MS;
+use crate::clock::Clock;
+use crate::clock::cluster::{APART_MAX_MS, ClusterClock};
+use crate::config::NodeConfig;
 use crate::context::{CallContext, Freshness};
 use crate::errors::unavailable;
-use crate::routing::{Located, PartitionCall};
-use crate::serve::Service;
-use crate::serve::local::Items;
-
-/// How long a read waits for the writes of transactions that may have been answered.
-const FINISH_TIMEOUT: Duration = Duration::from_millis(50);
+use crate::routing::{Attempt, Located, PartitionCall, Router, answer_of};
+use crate::serve::ServiceContext;
+use crate::serve::records::Records;
 
 /// How far the requested start time of an iterator may be in the future, to tolerate a client's
 /// clock that is ahead.
@@ -75,7 +76,46 @@ impl Start {
     }
 }
 
-impl Service {
+/// Serves the operations on streams. It keeps no state: each request carries its position.
+pub struct Streams {
+    config: Arc<NodeConfig>,
+    clock: Arc<dyn Clock>,
+    time: Arc<ClusterClock>,
+    catalog: Arc<Catalog>,
+    router: Arc<Router>,
+    records: Arc<Records>,
+    source: Weak<dyn StreamSource>,
+}
+
+impl Streams {
+    pub(super) fn new(
+        resources: &Resources,
+        context: &ServiceContext,
+        records: Arc<Records>,
+        source: Weak<dyn StreamSource>,
+    ) -> Self {
+        Self {
+            config: context.config.clone(),
+            clock: resources.runtime.clock.clone(),
+            time: context.time.clone(),
+            catalog: context.catalog.clone(),
+            router: context.router.clone(),
+            records,
+            source,
+        }
+    }
+
+    /// How long changes are kept for streams, in milliseconds.
+    pub fn retention_ms(&self) -> u64 {
+        u64::try_from(self.config.stream_retention.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// How long disabled streams are kept, in milliseconds. Forever while the nodes' clocks do not
+    /// agree.
+    pub fn ended_kept_ms(&self) -> u64 {
+        self.time.agreed_ms().map_or(u64::MAX, |_| self.retention_ms())
+    }
+
     /// Returns a position in a shard.
     pub async fn get_shard_iterator(
         &self,
@@ -126,7 +166,8 @@ impl Service {
             }
             let (stream, next) = (stream.clone(), number(next));
             let place = ShardIterator { stream, shard, next, given_ms };
-            Ok(GetShardIteratorAnswer { shard_iterator: place.to_string() })
+            let shard_iterator = place.to_string();
+            Ok(Answer::GetShardIterator(GetShardIteratorAnswer { shard_iterator }))
         };
         Box::pin(async move {
             let request = start.request(stream, shard);
@@ -140,23 +181,25 @@ impl Service {
 
     /// Returns which images the records of a stream contain. `None` if the table or its stream does
     /// not exist.
-    pub async fn view_of_stream(
-        &self,
-        shard_iterator: &str,
-        cx: &CallContext,
-    ) -> Option<StreamView> {
-        let stream = shard_iterator.parse::<ShardIterator>().ok()?.stream;
-        let begun = begun_ms(&stream.label)?;
-        let view = |record: &TableRecord| {
-            let mut streams = record.settings.streams.iter();
-            streams.find(|stream| stream.begun_ms == begun).map(|stream| stream.view)
-        };
-        let known = self.records.table(&stream.table_name, cx).await.ok()?;
-        if let Some(view) = view(&known.record) {
-            return Some(view);
-        }
-        // The cached record may be older than the stream.
-        view(&self.records.table_record(&stream.table_name, cx).await.ok()??)
+    pub fn view_of_stream<'a>(
+        &'a self,
+        shard_iterator: &'a str,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Option<StreamView>> {
+        Box::pin(async move {
+            let stream = shard_iterator.parse::<ShardIterator>().ok()?.stream;
+            let begun = begun_ms(&stream.label)?;
+            let view = |record: &TableRecord| {
+                let mut streams = record.settings.streams.iter();
+                streams.find(|stream| stream.begun_ms == begun).map(|stream| stream.view)
+            };
+            let known = self.records.table(&stream.table_name, cx).await.ok()?;
+            if let Some(view) = view(&known.record) {
+                return Some(view);
+            }
+            // The cached record may be older than the stream.
+            view(&self.records.table_record(&stream.table_name, cx).await.ok()??)
+        })
     }
 
     /// Reads the next records of a shard, as many as fit into one answer.
@@ -221,10 +264,10 @@ impl Service {
                 let next = if of.has_reached_split(read.next) { END } else { number(read.next) };
                 ShardIterator { stream: stream.clone(), shard, next, given_ms: now_ms }.to_string()
             });
-            Ok(GetRecordsAnswer {
+            Ok(Answer::GetRecords(GetRecordsAnswer {
                 records: records.collect::<Result<_, _>>()?,
                 next_shard_iterator: next,
-            })
+            }))
         };
         let request =
             GetRecords { shard_iterator: place.to_string(), limit: limit.try_into().ok() };
@@ -253,8 +296,7 @@ impl Service {
         stream: &StreamArn,
         shard: ShardId,
         cx: &CallContext,
-        read: impl Fn(&StreamArn, &PartitionSpec, &StreamShard<'_>) -> Result<O::Answer, ReadError>
-        + Clone
+        read: impl Fn(&StreamArn, &PartitionSpec, &StreamShard<'_>) -> Result<Answer, ReadError>
         + Send
         + Sync
         + 'static,
@@ -267,25 +309,10 @@ impl Service {
             }
             Ok(Located::at(table, index, ()))
         };
-        let read = &read;
+        let read = &ShardRead { stream: stream.clone(), begun_ms: begun, read: Arc::new(read) };
         let serve = |replica: Arc<Replica>, ()| async move {
-            drop(tokio::time::timeout(FINISH_TIMEOUT, self.await_finishes(&replica)).await);
-            let read = || {
-                let (engine, spec) = (self.engine.clone(), replica.spec.clone());
-                let (stream, read) = (stream.clone(), read.clone());
-                // Read the applied index before taking the engine's snapshot, and read only up to
-                // it: later entries may be only partly visible.
-                let through = replica.view.applied();
-                self.pooled(cx, move || {
-                    let view = engine.snapshot();
-                    let reader: &dyn Reader = view.as_deref().unwrap_or(engine.as_ref());
-                    match StreamShard::open(reader, spec.group, begun, through)? {
-                        Some(shard) => read(&stream, &spec, &shard),
-                        None => Err(no_stream(&stream.to_string()).into()),
-                    }
-                })
-            };
-            self.read_items_here(&replica, Freshness::Strong, Items::Changes, cx, read).await
+            let Some(source) = self.source.upgrade() else { return Attempt::NotHere(None) };
+            source.read_change_log(&replica, read, cx).await.then(answer_of::<O>)
         };
         let call = PartitionCall::of(request, Freshness::Strong, serve);
         self.router.route(cx, locate, call).await
@@ -329,7 +356,7 @@ fn following(last: SequenceNumber) -> SequenceNumber {
 }
 
 /// Parses a position or an id from a node's answer.
-pub(super) fn answered<T: FromStr>(text: &str) -> Result<T> {
+fn answered<T: FromStr>(text: &str) -> Result<T> {
     text.parse().map_err(|_| Error::internal("invalid position in a shard"))
 }
 
@@ -337,7 +364,7 @@ pub(super) fn answered<T: FromStr>(text: &str) -> Result<T> {
 const AROUND_RECORD: usize = 192;
 
 /// The size of records in an answer.
-pub(super) fn bytes_of(records: &[Record]) -> usize {
+fn bytes_of(records: &[Record]) -> usize {
     let items = |record: &Record| {
         let images = [&record.old_image, &record.new_image].into_iter().flatten();
         images.chain([&record.keys]).map(|item| item.as_bytes().len()).sum::<usize>()

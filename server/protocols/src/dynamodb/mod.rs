@@ -314,7 +314,7 @@ impl Call {
         if let Request::GetRecords(request) = request
             && let Answer::GetRecords(answer) = answer
         {
-            let view = Box::pin(node.service.view_of_stream(&request.shard_iterator, cx)).await;
+            let view = node.service.streams.view_of_stream(&request.shard_iterator, cx).await;
             let region = client.region.name().to_owned();
             let write = move || streams::write_records(&answer, view, &region).map_err(unwritable);
             return Box::pin(large::translate(&node.admission, bytes, write)).await;

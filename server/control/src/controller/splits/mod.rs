@@ -100,7 +100,7 @@ impl Job for SplitJob {
     fn pending(&self, tables: &TableMirror) -> Vec<Work> {
         let ReplicaJob { service, resources, .. } = &self.replicas;
         let now_ms = resources.runtime.clock.wall_ms();
-        let timing = SplitTiming::new(now_ms, service.stream_retention_ms());
+        let timing = SplitTiming::new(now_ms, service.streams.retention_ms());
         let chooser = self.chooser.lock();
         let work = |table: &Arc<TableRecord>| {
             let (problem, indexes) = (chooser.refusal(table, &timing), &table.settings.indexes);

@@ -18,11 +18,10 @@ use stator_model::stream::{SequenceNumber, ShardId, ShardIterator, StreamArn};
 use stator_model::{Error, ErrorKind, Result};
 use stator_storage::partition::split::ANCESTORS_MAX;
 
-use super::{Start, answered, following, no_shard, no_stream, trimmed};
+use super::{Start, Streams, answered, following, no_shard, no_stream, trimmed};
 use crate::catalog::table::Table;
 use crate::context::CallContext;
 use crate::planted::planted_in_splits;
-use crate::serve::Service;
 
 /// The oldest change of a shard's hashes after which nothing is trimmed. It may be in an ancestor.
 pub(super) const OLDEST: SequenceNumber = SequenceNumber { index: 0, ordinal: 0 };
@@ -50,14 +49,14 @@ const fn shard_of(parent: &Parent) -> ShardId {
 
 /// The shards of a stream, for one request.
 pub(super) struct ShardLineage<'a> {
-    service: &'a Service,
+    streams: &'a Streams,
     cx: &'a CallContext,
     table: Arc<Table>,
     stream: &'a StreamArn,
     begun_ms: u64,
 }
 
-impl Service {
+impl Streams {
     /// Returns a lineage that includes `shard` and its ancestors.
     pub(super) async fn lineage_of<'a>(
         &'a self,
@@ -71,12 +70,12 @@ impl Service {
         if parent.is_some_and(|parent| !parent.split.streams.contains(&begun_ms)) {
             return Err(no_shard());
         }
-        Ok(ShardLineage { service: self, cx, table, stream, begun_ms })
+        Ok(ShardLineage { streams: self, cx, table, stream, begun_ms })
     }
 
     /// Where a reader of all shards starts to get the oldest changes. It skips the ancestors of a
     /// trimmed shard, because it could not continue after them.
-    pub(in crate::serve) async fn oldest_positions(
+    pub(super) async fn oldest_positions(
         &self,
         record: TableRecord,
         stream: &StreamRecord,
@@ -89,7 +88,7 @@ impl Service {
             .chain(record.partitions.iter().map(|partition| ShardId(partition.group.0)))
             .collect();
         let table = Arc::new(Table::new(record));
-        let lineage = ShardLineage { service: self, cx, table, stream: &arn, begun_ms };
+        let lineage = ShardLineage { streams: self, cx, table, stream: &arn, begun_ms };
         let mut skipped = BTreeSet::new();
         // Children come first, so a skipped shard passes that on to all its ancestors.
         for &shard in shards.iter().rev() {
@@ -150,14 +149,14 @@ impl ShardLineage<'_> {
     }
 
     fn place(&self, shard: ShardId, next: SequenceNumber) -> ShardIterator {
-        let given_ms = self.service.clock.wall_ms();
+        let given_ms = self.streams.clock.wall_ms();
         ShardIterator { stream: self.stream.clone(), shard, next, given_ms }
     }
 
     /// Returns a position in one partition. A retired one is completely trimmed.
     async fn own_iterator(&self, shard: ShardId, start: Start) -> Result<ShardIterator> {
         match (self.retired(shard), start) {
-            (None, _) => self.service.own_iterator(self.stream, shard, start, self.cx).await,
+            (None, _) => self.streams.own_iterator(self.stream, shard, start, self.cx).await,
             (Some(parent), Start::At(at)) if at > OWN_OLDEST && at.index < parent.split.index => {
                 Err(trimmed())
             }
@@ -175,7 +174,7 @@ impl ShardLineage<'_> {
             self.own_iterator(from.shard, Start::At(from.next)).await?;
             return Ok((Vec::new(), Some(self.place(from.shard, END))));
         }
-        let page = self.service.own_records(from, limit, self.cx).await?;
+        let page = self.streams.own_records(from, limit, self.cx).await?;
         Ok((page.records, page.next_shard_iterator.as_deref().map(answered).transpose()?))
     }
 
@@ -292,7 +291,7 @@ impl ShardLineage<'_> {
 
     /// Asks the catalog itself, because a cached record can include an unrecorded split.
     async fn is_recorded(&self, shard: ShardId) -> Result<bool> {
-        let table = self.service.table_record(&self.stream.table_name, self.cx).await?;
+        let table = self.streams.records.table_record(&self.stream.table_name, self.cx).await?;
         Ok(table.is_some_and(|table| table.split_parent(GroupId(shard.0)).is_some()))
     }
 }

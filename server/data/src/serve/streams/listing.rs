@@ -15,12 +15,11 @@ use stator_model::stream::{ChildShards, SequenceNumber, ShardId, StreamArn};
 use stator_model::{Error, Result};
 
 use super::lineage::{END, OLDEST, after_split, parent_in};
-use super::no_stream;
+use super::{Streams, no_stream};
 use crate::context::CallContext;
 use crate::errors::unavailable;
-use crate::serve::Service;
 
-impl Service {
+impl Streams {
     /// Lists the streams that can be read, in the order of their tables' names.
     pub async fn list_streams(
         &self,
@@ -29,7 +28,7 @@ impl Service {
     ) -> Result<ListStreamsAnswer> {
         let tables = match &request.table_name {
             Some(name) => self.records.table_record(name, cx).await?.into_iter().collect(),
-            None => self.records(cx).tables().await?,
+            None => self.records.client(cx).tables().await?,
         };
         let start = request.exclusive_start_stream_arn.as_deref().map(str::parse::<StreamArn>);
         let start = start.transpose().map_err(|_| Error::validation("Invalid StreamArn"))?;
@@ -61,7 +60,7 @@ impl Service {
         &self,
         table: &'a TableRecord,
     ) -> impl Iterator<Item = &'a StreamRecord> + use<'a> {
-        let (now_ms, kept_ms) = (self.clock.wall_ms(), self.ended_streams_kept_ms());
+        let (now_ms, kept_ms) = (self.clock.wall_ms(), self.ended_kept_ms());
         table.settings.streams.iter().filter(move |stream| {
             let ended = stream.ended_ms;
             ended.is_none_or(|ended| now_ms < ended.saturating_add(kept_ms))
@@ -142,7 +141,7 @@ impl Service {
                 }
             };
             // The caller has sent a read, which it may repeat after any failure of this write.
-            if let Err(error) = change_state(&self.records(cx), &table, fix).await {
+            if let Err(error) = change_state(&self.records.client(cx), &table, fix).await {
                 tracing::debug!(%error, "cannot mark a stream as fixed");
                 return Err(unavailable("The stream's reader cannot be registered: try again"));
             }

@@ -19,10 +19,9 @@ use stator_model::stream::{SequenceNumber, ShardId, ShardIterator, StreamArn, Wa
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
 
 use self::changes::{Shards, next_changes};
+use super::{Streams, answered};
 use crate::context::CallContext;
 use crate::errors::unavailable;
-use crate::serve::Service;
-use crate::serve::streams::answered;
 
 /// How often to check whether all partitions have started the stream.
 const START_PAUSE: Duration = Duration::from_millis(20);
@@ -30,7 +29,7 @@ const START_PAUSE: Duration = Duration::from_millis(20);
 /// the others.
 const SHARD_TIMEOUT: Duration = Duration::from_millis(500);
 
-impl Service {
+impl Streams {
     /// Reads the next items or changes of a table.
     pub async fn watch(&self, request: &Watch, cx: &CallContext) -> Result<WatchAnswer> {
         let Some(text) = &request.place else { return self.begin_watching(request, cx).await };
@@ -41,7 +40,7 @@ impl Service {
         if place.copying.is_some() {
             self.watch_items(place, cx).await
         } else {
-            next_changes(&StreamReader { service: self, cx }, place).await
+            next_changes(&StreamReader { streams: self, cx }, place).await
         }
     }
 
@@ -124,7 +123,8 @@ impl Service {
             ..Scan::default()
         };
         scan.validate()?;
-        let page = self.scan(&scan, cx).await?;
+        let source = self.source.upgrade().ok_or_else(|| unavailable("the node is stopping"))?;
+        let page = source.scan_items(&scan, cx).await?;
         let copying = page.last_evaluated_key;
         let copying = copying.map(|key| EncodedItem::encode(&key).as_bytes().to_vec());
         let has_all_items = copying.is_none();
@@ -140,7 +140,7 @@ impl Service {
 
 /// Reads streams for one request.
 struct StreamReader<'a> {
-    service: &'a Service,
+    streams: &'a Streams,
     cx: &'a CallContext,
 }
 
@@ -151,19 +151,19 @@ impl Shards for StreamReader<'_> {
         (shard, next): (ShardId, SequenceNumber),
         answered_bytes: usize,
     ) -> Result<GetRecordsAnswer> {
-        let clock = &self.service.clock;
+        let clock = &self.streams.clock;
         let from = ShardIterator { stream: stream.clone(), shard, next, given_ms: clock.wall_ms() };
         let request = GetRecords { shard_iterator: from.to_string(), limit: None };
-        let timeout = SHARD_TIMEOUT + self.service.router.read_allowance();
+        let timeout = SHARD_TIMEOUT + self.streams.router.read_allowance();
         let attempt = self.cx.for_an_attempt(timeout, clock.monotonic_ns());
-        self.service.get_records(&request, &attempt.with_answered(answered_bytes)).await
+        self.streams.get_records(&request, &attempt.with_answered(answered_bytes)).await
     }
 
     async fn list(&self, stream: &StreamArn) -> Result<Vec<Shard>> {
         let mut request = DescribeStream { stream_arn: stream.to_string(), ..Default::default() };
         let mut shards = Vec::new();
         loop {
-            let page = self.service.describe_stream(&request, self.cx).await?.stream;
+            let page = self.streams.describe_stream(&request, self.cx).await?.stream;
             shards.extend(page.shards);
             request.exclusive_start_shard_id = page.last_evaluated_shard_id;
             if request.exclusive_start_shard_id.is_none() {
