@@ -37,7 +37,7 @@ impl Node {
     fn leave(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.inner.state.leave();
-            self.inner.service.await_all_indexes().await;
+            self.inner.service.index_waits.await_all_indexes().await;
             if !self.inner.state.has_failed() {
                 self.inner.backups.upload_last_changes().await;
             }

@@ -84,7 +84,8 @@ impl Service {
         }
         // A forwarded read gets here if this node has not started the child that it names.
         let is_own = cx.target.is_none();
-        let prefers_leader = is_own && self.await_index(&table, index_name, cx).boxed().await;
+        let prefers_leader =
+            is_own && self.index_waits.await_index(&table, index_name, cx).boxed().await;
         Ok(entries(&table, prefers_leader, None))
     }
 

@@ -1,4 +1,4 @@
-//! Lets a read of a global index show the writes that this node has answered.
+//! [`IndexWaits`] lets a read of a global index show the writes that this node has answered.
 //!
 //! The read asks the leaders of the written partitions to send their changes at once, and waits
 //! until the index has them. It then goes to the index's leader, because followers apply later.
@@ -12,13 +12,20 @@ use stator_catalog::indexes::entries_of;
 use stator_catalog::records::TableRecord;
 use stator_consensus::{GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
-use stator_replicas::Replica;
+use stator_replicas::feeds::FeedProgress;
+use stator_replicas::{Replica, Replicas, Resources};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::recent_writes::PendingWrite;
+use super::contexts::Contexts;
+use super::coordination::Coordinator;
+use super::recent_writes::{PendingWrite, RecentWrites};
+use super::records::Records;
 use crate::catalog::table::Table;
+use crate::clock::Clock;
 use crate::context::CallContext;
-use crate::serve::Service;
+use crate::metrics::Metrics;
+use crate::routing::Router;
+use crate::serve::ServiceContext;
 
 /// The longest time that a read waits for an index that does not split.
 const WAIT_MAX: Duration = Duration::from_secs(1);
@@ -31,7 +38,42 @@ const LEADER_POLL: Duration = Duration::from_millis(50);
 /// A former leader can refuse so long before this node hears of the election.
 const ELECTION_NOTICE: Duration = Duration::from_millis(5);
 
-impl Service {
+/// Remembers the writes that this node has answered, and waits until global indexes have them.
+pub struct IndexWaits {
+    own: NodeId,
+    clock: Arc<dyn Clock>,
+    replicas: Arc<Replicas>,
+    feeds: Arc<FeedProgress>,
+    router: Arc<Router>,
+    metrics: Arc<Metrics>,
+    contexts: Arc<Contexts>,
+    records: Arc<Records>,
+    coordinator: Coordinator,
+    recent_writes: RecentWrites,
+}
+
+impl IndexWaits {
+    pub(super) fn new(
+        resources: &Resources,
+        context: &ServiceContext,
+        contexts: Arc<Contexts>,
+        records: Arc<Records>,
+        coordinator: Coordinator,
+    ) -> Self {
+        Self {
+            own: resources.own,
+            clock: resources.runtime.clock.clone(),
+            replicas: resources.replicas.clone(),
+            feeds: context.feeds.clone(),
+            router: context.router.clone(),
+            metrics: context.metrics.clone(),
+            contexts,
+            records,
+            coordinator,
+            recent_writes: RecentWrites::default(),
+        }
+    }
+
     /// Records a write to the partition at `index`, if this node answers the client. Drop the
     /// result when the write has ended.
     pub(super) fn begin_write(
@@ -83,7 +125,7 @@ impl Service {
     /// Whether a partition of an index is about to split, or has just done so.
     async fn is_splitting(&self, table: &Table, index: &str, timeout: Duration) -> bool {
         let name = entries_of(&table.record.name, index);
-        let entries = self.records.table_record(&name, &self.background_context(timeout)).await;
+        let entries = self.records.table_record(&name, &self.contexts.background(timeout)).await;
         let Ok(Some(TableRecord { lineage, .. })) = entries else { return false };
         let settled_ms = self.clock.wall_ms().saturating_sub(SPLIT_SETTLES_MS);
         !lineage.state.reservations.is_empty()
@@ -153,7 +195,7 @@ impl Service {
     /// this before it stops, because it does not remember the writes after a restart.
     pub fn await_all_indexes(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let cx = &self.background_context(4 * WAIT_MAX);
+            let cx = &self.contexts.background(4 * WAIT_MAX);
             let names = self.recent_writes.table_names(self.clock.monotonic_ns());
             let waits = names.iter().map(|name| async move {
                 let Ok(table) = self.records.table(name, cx).await else { return };
@@ -229,7 +271,7 @@ impl Service {
             let wait = Box::pin(self.await_index_on_peer(leader, groups, index, limit));
             return !wait.await.is_empty();
         }
-        self.await_finishes(replica).await;
+        self.coordinator.await_finishes(replica).await;
         self.feeds.wait_for_index(replica, index, self.clock.as_ref()).await
     }
 

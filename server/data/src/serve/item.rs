@@ -62,7 +62,7 @@ impl Service {
             let hash = write.key.hash();
             let located = Located::by_hash(table, hash, write);
             let group = located.table.partitions()[located.index].group;
-            let for_indexes = self.begin_write(&located.table, located.index, cx);
+            let for_indexes = self.index_waits.begin_write(&located.table, located.index, cx);
             *pending.lock() = Some((group, hash, for_indexes));
             Ok(located)
         };

@@ -5,6 +5,7 @@
 //!
 //! - [`Records`] looks up tables, and reads and writes the catalog's records.
 //! - [`Streams`] serves the operations on streams, and Watch.
+//! - [`IndexWaits`] lets a read of a global index show the writes that this node has answered.
 
 mod batch;
 mod closing;
@@ -16,7 +17,7 @@ mod format_waits;
 mod index_confirmation;
 mod index_reads;
 mod index_rounds;
-mod index_waits;
+pub mod index_waits;
 mod item;
 pub mod local;
 mod merge;
@@ -51,10 +52,11 @@ use stator_storage::engine::Engine;
 use tokio::sync::Notify;
 
 use self::contexts::Contexts;
+use self::coordination::Coordinator;
 use self::disk_reads::DiskReads;
 use self::index_rounds::IndexRounds;
+use self::index_waits::IndexWaits;
 pub use self::one_turn::in_one_turn;
-use self::recent_writes::RecentWrites;
 use self::records::Records;
 use self::remote_clocks::RemoteClocks;
 use self::streams::Streams;
@@ -88,12 +90,13 @@ pub struct Service {
     pub catalog: Arc<Catalog>,
     pub records: Arc<Records>,
     pub streams: Streams,
+    pub index_waits: IndexWaits,
     remote_clocks: RemoteClocks,
     feeds: Arc<FeedProgress>,
     archives: Arc<Archives>,
     pub triggers: Arc<Triggers>,
     index_rounds: IndexRounds,
-    recent_writes: RecentWrites,
+    coordinator: Coordinator,
     recent_tokens: RecentTokens,
     disk_reads: Arc<DiskReads>,
     pub router: Arc<Router>,
@@ -134,6 +137,14 @@ impl Service {
             let records =
                 Arc::new(Records::new(resources, &context, contexts.clone(), this.clone()));
             let streams = Streams::new(resources, &context, records.clone(), this.clone());
+            let coordinator = Coordinator::new(resources, this.clone());
+            let index_waits = IndexWaits::new(
+                resources,
+                &context,
+                contexts.clone(),
+                records.clone(),
+                coordinator.clone(),
+            );
             Self {
                 this: this.clone(),
                 own: resources.own,
@@ -149,12 +160,13 @@ impl Service {
                 catalog: context.catalog,
                 records,
                 streams,
+                index_waits,
                 remote_clocks: RemoteClocks::default(),
                 feeds: context.feeds,
                 archives: context.archives,
                 triggers: context.triggers,
                 index_rounds: IndexRounds::default(),
-                recent_writes: RecentWrites::default(),
+                coordinator,
                 recent_tokens: RecentTokens::default(),
                 disk_reads: DiskReads::new(
                     resources.runtime.clock.clone(),

@@ -110,7 +110,8 @@ impl StreamSource for Service {
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Attempt<Answer>> {
         Box::pin(async move {
-            drop(tokio::time::timeout(FINISH_TIMEOUT, self.await_finishes(replica)).await);
+            let finishes = self.coordinator.await_finishes(replica);
+            drop(tokio::time::timeout(FINISH_TIMEOUT, finishes).await);
             let read = || {
                 let (engine, spec, read) =
                     (self.engine.clone(), replica.spec.clone(), read.clone());

@@ -72,7 +72,7 @@ impl Service {
         };
         let (table, (prepared, index, version)) =
             self.records.prepare_for_table(table_name, cx, prepare).await?;
-        let prefers_leader = is_own && self.await_index(&table, name, cx).await;
+        let prefers_leader = is_own && self.index_waits.await_index(&table, name, cx).await;
         let searching = async {
             // Entries of another version may be incomplete, or have another definition.
             let check = |entries: &Table| {

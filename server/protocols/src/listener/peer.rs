@@ -141,7 +141,8 @@ impl PeerService {
             return Err(Status::invalid_argument("no table has so many partitions"));
         }
         let limit = Duration::from_millis(timeout_ms.into());
-        let groups = self.node.service.await_index_here(&groups, &index_name, limit).await;
+        let groups =
+            self.node.service.index_waits.await_index_here(&groups, &index_name, limit).await;
         Ok(Response::new(wire::AwaitIndexResponse { groups }))
     }
 

@@ -183,7 +183,7 @@ impl Service {
         cx: &CallContext,
     ) -> Result<Option<Written>> {
         let name = &share.name;
-        let _pending = self.begin_write(&share.table, share.index, cx);
+        let _pending = self.index_waits.begin_write(&share.table, share.index, cx);
         let serve = |replica: Arc<Replica>, ()| async move {
             let written = self.write_share_here(&replica, share, all, with_collections, cx).await;
             written.then(|written| Ok(Some(written)))

@@ -1,6 +1,8 @@
 //! Connects [`Transactions`] to this node: to its hosts, to the leaders on other nodes, and to its
 //! metrics. `wire` encodes the calls between nodes, and `memory` admits the items that are read.
+//! [`Coordinator`] lets other parts wait for transactions.
 
+mod coordinator;
 mod memory;
 mod wire;
 
@@ -16,13 +18,13 @@ use stator_model::{Error, ErrorKind, Result};
 use stator_proto::operation::Effect;
 use stator_proto::peer::v1::Operation;
 use stator_replicas::Replica;
-use stator_replicas::runtime::Runtime;
 use stator_replicas::transactions::{
     Call, Failure, Reply, TransactionEvent, TransactionService, Transactions, Verdict,
 };
 use stator_storage::partition::transactions::{Place, Step, StepOutcome, tokens};
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
+pub(super) use self::coordinator::Coordinator;
 use crate::catalog::table::Table;
 use crate::clock::Clock as _;
 use crate::context::{CallContext, Caller, Freshness};
@@ -40,17 +42,7 @@ impl Service {
     /// # Errors
     /// The node is being dropped.
     pub(crate) fn transactions(&self) -> Result<Transactions> {
-        let runtime = Runtime { executor: self.executor.clone(), clock: self.clock.clone() };
-        Ok(Transactions { runtime, service: self.this.upgrade().ok_or_else(|| not_here(None))? })
-    }
-
-    /// Waits briefly for all locked items of a replica, because a transaction is answered before
-    /// they are written.
-    pub(super) async fn await_finishes(&self, replica: &Replica) {
-        if let Ok(transactions) = self.transactions() {
-            let items = [replica.spec.items()];
-            drop(transactions.before_read(replica, &items, Freshness::Eventual, u64::MAX).await);
-        }
+        self.coordinator.transactions()
     }
 
     /// Makes the leader of a partition serve a call. `None` if a table has changed or is deleted.

@@ -70,7 +70,8 @@ impl Service {
         };
         let mut items =
             self.plan(&request.actions, TransactAction::table_name, prepare, cx).await?;
-        let begin = |item: &Planned<_>| self.begin_write(&item.table, item.partition(), cx);
+        let begin =
+            |item: &Planned<_>| self.index_waits.begin_write(&item.table, item.partition(), cx);
         let _pending: Vec<_> = items.iter().filter_map(begin).collect();
         let work = |items: &mut [Planned<Option<Action>>], positions: &[usize]| Work::Writes {
             actions: positions.iter().map(|at| request.actions[*at].clone()).collect(),
