@@ -275,7 +275,7 @@ async fn only_a_confirmed_leader_of_the_same_index_answers() {
     ] {
         let request = ConfirmIndexRequest { index_name: INDEX.into(), epoch };
         let cx = service.background_context(time);
-        let answer = service.confirm_index_here(replica, &request, &cx).await;
+        let answer = service.index_confirmations.confirm_here(replica, &request, &cx).await;
         assert_eq!(matches!(answer, Attempt::Done(Ok(_))), expected, "{request:?}");
     }
     node.shutdown().await;

@@ -1,11 +1,12 @@
-//! Confirms that a global index has every answered write, before a strong read of it (R83).
+//! [`IndexConfirmations`] confirms that a global index has every answered write, before a strong
+//! read of it (R83).
 //!
 //! A round asks the leader of each partition of the table. The leader reads its applied index in a
 //! strong read that waits for its locks, and answers when the global index has all entries up to
 //! there. Unlike in `index_waits`, any doubt fails the round.
 
 use std::future::ready;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,17 +17,23 @@ use stator_catalog::indexes::IndexRecord;
 use stator_model::{Error, Result};
 use stator_proto::operation::Effect;
 use stator_proto::peer::v1::{ConfirmIndexRequest, ConfirmIndexResponse, Operation};
-use stator_replicas::Replica;
+use stator_replicas::feeds::FeedProgress;
+use stator_replicas::runtime::Executor;
+use stator_replicas::{Replica, Resources};
+use stator_storage::engine::Engine;
 use stator_storage::partition::read::ReadError;
 use stator_storage::partition::{AppliedRecord, Settings, TableIndex};
 use tokio::time::timeout;
 
+use super::contexts::Contexts;
+use super::index_rounds::IndexRounds;
 use crate::catalog::table::Table;
+use crate::clock::Clock;
 use crate::context::{CallContext, Freshness};
 use crate::errors::unavailable;
-use crate::routing::{Attempt, Forwarded, Located, PartitionCall, not_here};
-use crate::serve::Service;
-use crate::serve::local::Items;
+use crate::metrics::Metrics;
+use crate::routing::{Attempt, Forwarded, Located, PartitionCall, Router, not_here};
+use crate::serve::ServiceContext;
 
 const PARTITIONS_AT_ONCE: usize = 64;
 /// A round has a deadline of its own, so that an impatient read does not fail the others.
@@ -34,28 +41,72 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(6);
 /// How often a waiting leader checks that it still leads, and that the index still exists.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-impl Service {
+/// Reads from the replicas on this node.
+pub(super) trait FeedTargetSource: Send + Sync {
+    /// Calls [`read_feed_target`] in a strong read that waits for all locks of the partition.
+    fn read_feed_target<'a>(
+        &'a self,
+        replica: &'a Replica,
+        request: &'a ConfirmIndexRequest,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Attempt<(TableIndex, u64)>>;
+
+    /// The confirmations that use this source. The task that runs rounds holds only the source.
+    fn confirmations(&self) -> &IndexConfirmations;
+}
+
+/// Runs this node's rounds of confirmations, and answers those of other nodes.
+pub struct IndexConfirmations {
+    clock: Arc<dyn Clock>,
+    executor: Arc<dyn Executor>,
+    feeds: Arc<FeedProgress>,
+    router: Arc<Router>,
+    metrics: Arc<Metrics>,
+    contexts: Arc<Contexts>,
+    rounds: IndexRounds,
+    source: Weak<dyn FeedTargetSource>,
+}
+
+impl IndexConfirmations {
+    pub(super) fn new(
+        resources: &Resources,
+        context: &ServiceContext,
+        contexts: Arc<Contexts>,
+        source: Weak<dyn FeedTargetSource>,
+    ) -> Self {
+        Self {
+            clock: resources.runtime.clock.clone(),
+            executor: resources.runtime.executor.clone(),
+            feeds: context.feeds.clone(),
+            router: context.router.clone(),
+            metrics: context.metrics.clone(),
+            contexts,
+            rounds: IndexRounds::default(),
+            source,
+        }
+    }
+
     /// Returns true once the index has all writes that were answered before this call. Returns
     /// false if a partition does not confirm that in time.
     ///
     /// # Errors
-    /// A node runs an older version, or this node is stopping.
-    pub async fn confirm_index(
+    /// This node is stopping.
+    pub(super) async fn confirm(
         &self,
         table: &Arc<Table>,
         index: &IndexRecord,
         cx: &CallContext,
     ) -> Result<bool> {
-        self.await_confirmation_format(cx).await?;
         let stopping = || unavailable("the node is stopping");
         let splits = table.record.lineage.parents.len();
         let id = (table.record.id, index.index.name.clone(), index.begun_ms, splits);
-        let (ticket, runner) = self.index_rounds.join(&id);
+        let (ticket, runner) = self.rounds.join(&id);
         if let Some(runner) = runner {
-            let (service, table) = (self.this.upgrade().ok_or_else(stopping)?, table.clone());
+            let (source, table) = (self.source.upgrade().ok_or_else(stopping)?, table.clone());
             let request = ConfirmIndexRequest { index_name: id.1, epoch: id.2 };
             self.executor.spawn(Box::pin(async move {
-                runner.run(|| service.run_index_round(&table, &request)).await;
+                let confirmations = source.confirmations();
+                runner.run(|| confirmations.run_round(&table, &request)).await;
             }));
         }
         let result = timeout(cx.left(self.clock.monotonic_ns()), ticket.result()).await;
@@ -63,14 +114,14 @@ impl Service {
     }
 
     /// Asks all partitions of a table. Returns whether they have confirmed every hash.
-    fn run_index_round<'a>(
+    fn run_round<'a>(
         &'a self,
         table: &'a Arc<Table>,
         request: &'a ConfirmIndexRequest,
     ) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             self.metrics.strong_index_round();
-            let cx = &self.background_context(ROUND_TIMEOUT);
+            let cx = &self.contexts.background(ROUND_TIMEOUT);
             let calls = futures::stream::iter(0..table.partitions().len())
                 .map(|at| self.confirm_partition(table, at, request, cx));
             let answers: Result<Vec<_>> =
@@ -96,7 +147,7 @@ impl Service {
                 freshness: Freshness::Strong,
                 prefers_leader: false,
                 serve: |replica: Arc<Replica>, ()| async move {
-                    self.confirm_index_here(&replica, request, cx).await.then(|it| Ok(Some(it)))
+                    self.confirm_here(&replica, request, cx).await.then(|it| Ok(Some(it)))
                 },
                 request: || request.clone(),
                 answer: |hashes: ConfirmIndexResponse| Ok(Some(hashes)),
@@ -108,19 +159,18 @@ impl Service {
     }
 
     /// Waits until an index has the answered writes of a partition that this node leads.
-    pub async fn confirm_index_here(
+    pub async fn confirm_here(
         &self,
         replica: &Replica,
         request: &ConfirmIndexRequest,
         cx: &CallContext,
     ) -> Attempt<ConfirmIndexResponse> {
+        let Some(source) = self.source.upgrade() else { return Attempt::NotHere(None) };
         let (first_hash, last_hash) = (replica.spec.hash_start, replica.spec.hash_end);
         let confirmed = ConfirmIndexResponse { first_hash, last_hash };
         let mut first_applied = None;
         loop {
-            let items = Items::Hashes(first_hash, last_hash);
-            let read = || ready(self.read_feed_target(replica, request));
-            let read = self.read_items_here(replica, Freshness::Strong, items, cx, read).await;
+            let read = source.read_feed_target(replica, request, cx).await;
             let (index, applied) = match read {
                 Attempt::Done(Ok(read)) => read,
                 failed => return failed.and_then(|_| Attempt::NotHere(None)),
@@ -138,35 +188,36 @@ impl Service {
         }
     }
 
-    /// Reads a global index from a partition's settings, and the partition's last applied entry.
-    fn read_feed_target(
-        &self,
-        replica: &Replica,
-        request: &ConfirmIndexRequest,
-    ) -> Result<(TableIndex, u64), ReadError> {
-        let (engine, group) = (self.engine.as_ref(), replica.spec.group);
-        let settings = Settings::read(engine, group)?;
-        let is_meant =
-            |it: &&TableIndex| it.epoch == request.epoch && it.index.name == request.index_name;
-        let index = settings.indexes.iter().find(is_meant).cloned();
-        let index =
-            index.ok_or_else(|| ReadError::Refused(unavailable("the index has changed")))?;
-        Ok((index, AppliedRecord::expect(engine, group)?.mark.index))
-    }
-
     /// Serves a call that another node has sent, and returns the encoded reply.
-    pub async fn serve_forwarded_confirmation(
-        &self,
-        replica: &Replica,
+    pub fn serve_forwarded<'a>(
+        &'a self,
+        replica: &'a Replica,
         message: Bytes,
-        cx: &CallContext,
-    ) -> Result<Bytes> {
-        let request: ConfirmIndexRequest = decode(message)?;
-        match self.confirm_index_here(replica, &request, cx).await {
-            Attempt::Done(hashes) => Ok(hashes?.encode_to_vec().into()),
-            _ => Err(not_here(None)),
-        }
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<Bytes>> {
+        Box::pin(async move {
+            let request: ConfirmIndexRequest = decode(message)?;
+            match self.confirm_here(replica, &request, cx).await {
+                Attempt::Done(hashes) => Ok(hashes?.encode_to_vec().into()),
+                _ => Err(not_here(None)),
+            }
+        })
     }
+}
+
+/// Reads a global index from a partition's settings, and the partition's last applied entry.
+pub(super) fn read_feed_target(
+    engine: &dyn Engine,
+    replica: &Replica,
+    request: &ConfirmIndexRequest,
+) -> Result<(TableIndex, u64), ReadError> {
+    let group = replica.spec.group;
+    let settings = Settings::read(engine, group)?;
+    let is_meant =
+        |it: &&TableIndex| it.epoch == request.epoch && it.index.name == request.index_name;
+    let index = settings.indexes.iter().find(is_meant).cloned();
+    let index = index.ok_or_else(|| ReadError::Refused(unavailable("the index has changed")))?;
+    Ok((index, AppliedRecord::expect(engine, group)?.mark.index))
 }
 
 fn covers_all_hashes(mut ranges: Vec<ConfirmIndexResponse>) -> bool {

@@ -138,6 +138,21 @@ impl Service {
         )))
     }
 
+    /// Returns true once the index has all writes that were answered before this call. Returns
+    /// false if a partition does not confirm that in time.
+    ///
+    /// # Errors
+    /// A node runs an older version, or this node is stopping.
+    pub async fn confirm_index(
+        &self,
+        table: &Arc<Table>,
+        index: &IndexRecord,
+        cx: &CallContext,
+    ) -> Result<bool> {
+        self.await_confirmation_format(cx).await?;
+        self.index_confirmations.confirm(table, index, cx).await
+    }
+
     /// Like `Records::prepare_for_schema`. An index counts as deleted if it was rebuilt after its
     /// confirmation, because the new entries may be incomplete.
     pub async fn prepare_for_source<T>(

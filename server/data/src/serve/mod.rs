@@ -6,6 +6,7 @@
 //! - [`Records`] looks up tables, and reads and writes the catalog's records.
 //! - [`Streams`] serves the operations on streams, and Watch.
 //! - [`IndexWaits`] lets a read of a global index show the writes that this node has answered.
+//! - [`IndexConfirmations`] lets a strong read of one show the writes that any node has answered.
 
 mod batch;
 mod closing;
@@ -14,7 +15,7 @@ mod coordination;
 mod disk_reads;
 pub mod dispatch;
 mod format_waits;
-mod index_confirmation;
+pub mod index_confirmation;
 mod index_reads;
 mod index_rounds;
 pub mod index_waits;
@@ -54,7 +55,7 @@ use tokio::sync::Notify;
 use self::contexts::Contexts;
 use self::coordination::Coordinator;
 use self::disk_reads::DiskReads;
-use self::index_rounds::IndexRounds;
+use self::index_confirmation::IndexConfirmations;
 use self::index_waits::IndexWaits;
 pub use self::one_turn::in_one_turn;
 use self::records::Records;
@@ -74,8 +75,6 @@ use crate::throttling::Admission;
 
 /// Reads and writes items, streams and the catalog's records, on whichever node they are.
 pub struct Service {
-    /// For work that outlives its request.
-    this: Weak<Self>,
     own: NodeId,
     pub config: Arc<NodeConfig>,
     pub clock: Arc<dyn Clock>,
@@ -91,11 +90,11 @@ pub struct Service {
     pub records: Arc<Records>,
     pub streams: Streams,
     pub index_waits: IndexWaits,
+    pub index_confirmations: IndexConfirmations,
     remote_clocks: RemoteClocks,
     feeds: Arc<FeedProgress>,
     archives: Arc<Archives>,
     pub triggers: Arc<Triggers>,
-    index_rounds: IndexRounds,
     coordinator: Coordinator,
     recent_tokens: RecentTokens,
     disk_reads: Arc<DiskReads>,
@@ -145,8 +144,9 @@ impl Service {
                 records.clone(),
                 coordinator.clone(),
             );
+            let index_confirmations =
+                IndexConfirmations::new(resources, &context, contexts.clone(), this.clone());
             Self {
-                this: this.clone(),
                 own: resources.own,
                 config: context.config,
                 clock: resources.runtime.clock.clone(),
@@ -161,11 +161,11 @@ impl Service {
                 records,
                 streams,
                 index_waits,
+                index_confirmations,
                 remote_clocks: RemoteClocks::default(),
                 feeds: context.feeds,
                 archives: context.archives,
                 triggers: context.triggers,
-                index_rounds: IndexRounds::default(),
                 coordinator,
                 recent_tokens: RecentTokens::default(),
                 disk_reads: DiskReads::new(

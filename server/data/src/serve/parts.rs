@@ -14,9 +14,12 @@ use stator_catalog::records::TableRecord;
 use stator_consensus::Configuration;
 use stator_model::api::{Scan, ScanAnswer};
 use stator_model::{Answer, Request, Result};
+use stator_proto::peer::v1::ConfirmIndexRequest;
 use stator_replicas::Replica;
 use stator_storage::engine::Reader;
+use stator_storage::partition::TableIndex;
 
+use super::index_confirmation::{FeedTargetSource, IndexConfirmations, read_feed_target};
 use super::local::Items;
 use super::records::{CatalogRoute, RecordSource, Records};
 use super::streams::{ShardRead, StreamSource};
@@ -134,5 +137,24 @@ impl StreamSource for Service {
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Result<ScanAnswer>> {
         Box::pin(self.scan(scan, cx))
+    }
+}
+
+impl FeedTargetSource for Service {
+    fn read_feed_target<'a>(
+        &'a self,
+        replica: &'a Replica,
+        request: &'a ConfirmIndexRequest,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Attempt<(TableIndex, u64)>> {
+        Box::pin(async move {
+            let items = Items::Hashes(replica.spec.hash_start, replica.spec.hash_end);
+            let read = || ready(read_feed_target(self.engine.as_ref(), replica, request));
+            self.read_items_here(replica, Freshness::Strong, items, cx, read).await
+        })
+    }
+
+    fn confirmations(&self) -> &IndexConfirmations {
+        &self.index_confirmations
     }
 }

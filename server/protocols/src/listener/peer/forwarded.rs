@@ -120,7 +120,7 @@ impl PeerService {
             }
             if message.operation() == wire::Operation::ConfirmIndex {
                 let (service, request) = (&self.node.service, message.request.clone());
-                return Box::pin(service.serve_forwarded_confirmation(&replica, request, cx)).await;
+                return service.index_confirmations.serve_forwarded(&replica, request, cx).await;
             }
             if message.operation() == wire::Operation::JoinTrigger {
                 let (service, request) = (&self.node.service, message.request.clone());
