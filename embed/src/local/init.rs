@@ -103,7 +103,7 @@ impl Init {
             match create_trigger(&client, request).await {
                 Ok(()) => {}
                 Err(why) if *is_optional => {
-                    tracing::warn!(target: LOG_TARGET, "{place} is left out: {why}")
+                    tracing::warn!(target: LOG_TARGET, "{place} is left out: {why}");
                 }
                 Err(why) => return Err(format!("{place}: {why}")),
             }

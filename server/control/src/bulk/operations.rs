@@ -78,6 +78,7 @@ pub fn check_request_size(bytes: usize) -> Result<()> {
 }
 
 /// Selects a page of jobs.
+#[derive(Clone, Copy)]
 pub struct JobQuery<'a> {
     pub table_name: Option<&'a str>,
     pub limit: Option<u32>,
