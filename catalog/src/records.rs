@@ -260,6 +260,7 @@ impl TableRecord {
     /// Whether clients can use the table. They cannot during the initial sync from another region,
     /// during a restore, or while the table is removed from this region. If the other regions removed this one as
     /// lost, clients can still use the table here.
+    #[inline]
     pub fn is_open(&self) -> bool {
         let here = self.settings.regions.as_ref().and_then(|regions| regions.status());
         !matches!(here, Some(ReplicaStatus::Creating | ReplicaStatus::Deleting))

@@ -226,7 +226,7 @@ impl DiskSpace {
             (self.free_bytes)(dir).is_ok_and(|free| free < SMALL_WRITE_BYTES)
                 && !dir.join(SPARE).exists()
                 // The file system may reserve space for root, which does not count as free.
-                && !self.can_allocate(&dir.join(SMALL_TRIAL), SMALL_WRITE_BYTES)
+                && self.try_allocate(&dir.join(SMALL_TRIAL), SMALL_WRITE_BYTES).is_err()
         };
         !self.has_room_to_open()
             && (self.is_waited_for.load(Ordering::Relaxed)
@@ -340,20 +340,20 @@ impl DiskSpace {
 
     /// Tests whether a file of `min_free` bytes can be allocated.
     fn can_allocate_min_free(&self, dir: &Path) -> bool {
-        let is_possible = self.can_allocate(&dir.join(TRIAL), self.min_free);
-        self.needs_quota_check.store(!is_possible, Ordering::Relaxed);
-        is_possible
-    }
-
-    /// Allocates a temporary file.
-    fn can_allocate(&self, path: &Path, bytes: u64) -> bool {
-        let allocated = (self.allocate)(path, bytes);
-        let _ = fs::remove_file(path);
         // Only "disk full" and "quota exceeded" count as full. Other errors mean that the file
         // system cannot preallocate.
-        !allocated.is_err_and(|error| {
+        let is_full = self.try_allocate(&dir.join(TRIAL), self.min_free).is_err_and(|error| {
             matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
-        })
+        });
+        self.needs_quota_check.store(is_full, Ordering::Relaxed);
+        !is_full
+    }
+
+    /// Allocates a file, and deletes it again.
+    fn try_allocate(&self, path: &Path, bytes: u64) -> io::Result<()> {
+        let allocated = (self.allocate)(path, bytes);
+        let _ = fs::remove_file(path);
+        allocated
     }
 
     /// The free bytes at the last measurement, or `None` if nothing is stored on disk.

@@ -34,6 +34,6 @@ fi
 hash aarch64-linux-gnu-gcc qemu-aarch64
 "$script" --run /usr/aarch64-linux-gnu/lib/libc.so.6 >/dev/null
 
-export CARGO_ENCODED_RUSTFLAGS=--sysroot=$sysroot CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0
+export CARGO_ENCODED_RUSTFLAGS=--sysroot=$sysroot CARGO_INCREMENTAL=0 CARGO_PROFILE_TEST_DEBUG=0
 exec scripts/check/must-run.sh cargo test --locked --workspace --test main --target "$target" \
   --config "target.$target.linker='aarch64-linux-gnu-gcc'" --config "target.$target.runner=['$script', '--run']" -- "${@:-local::}"

@@ -27,6 +27,7 @@ pub struct ResourcePolicy {
 }
 
 /// Whether a table may have a policy. This is much faster than reading its options.
+#[inline]
 pub fn may_exist(table: &TableRecord) -> bool {
     table.options.as_ref().is_some_and(|json| json.contains("\"policies\""))
 }

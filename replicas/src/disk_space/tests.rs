@@ -37,7 +37,7 @@ fn a_disk_is_exhausted_only_if_no_write_can_be_applied() {
     let room = || DiskSpace::new(Some(dir.path().to_owned()), 256 << 20, Arc::new(RealClock));
     assert!(!room().with_free_bytes(|_| Ok(0)).is_exhausted(), "root has reserved space");
     let is_exhausted = |free: u64, has_failed| {
-        let room = DiskSpace { allocate: |_, _| Err(ErrorKind::StorageFull.into()), ..room() };
+        let room = DiskSpace { allocate: |_, _| Err(ErrorKind::Unsupported.into()), ..room() };
         room.note_waited_for(has_failed);
         room.with_free_bytes(move |_| Ok(free)).is_exhausted()
     };

@@ -37,16 +37,28 @@ const ALLOWED: [(&str, &[&str]); 14] = [
     ),
 ];
 
-/// External crates, and the only workspace crates that may use them. The root uses gRPC only for
-/// benchmark targets.
+/// External crates, and the only workspace crates that may use them.
 const RESTRICTED: [(&[&str], &[&str]); 8] = [
     (&["diskann", "diskann-utils", "diskann-vector"], &["vectors"]),
     (&["fjall", "sled", "lsm-tree"], &["storage"]),
     (&["raft", "raft-proto", "protobuf", "slog"], &["consensus"]),
-    (&["tonic", "tonic-prost", "prost", "h2"], &["proto", "client", "server", "root"]),
+    (&["tonic", "tonic-prost", "prost", "h2"], &["proto", "client", "server", "cli/bench"]),
     (
         &["tokio", "tokio-stream"],
-        &["machine", "tls", "proto", "replicas", "triggers", "sim", "client", "server", "root"],
+        &[
+            "machine",
+            "tls",
+            "proto",
+            "replicas",
+            "triggers",
+            "sim",
+            "client",
+            "server",
+            "embed",
+            "cli",
+            "cli/base",
+            "cli/bench",
+        ],
     ),
     (&["parquet"], &["files"]),
     (&["object_store"], &["triggers", "server"]),
@@ -86,7 +98,7 @@ fn read_dependencies(folder: &str) -> BTreeSet<String> {
 fn dependencies(folder: &str) -> BTreeSet<String> {
     let mut names = read_dependencies(folder);
     if folder == "server" {
-        for part in ["protocols", "recovery", "control", "data", "base"] {
+        for part in ["console", "protocols", "recovery", "entry", "control", "data", "base"] {
             names.remove(&format!("stator-server-{part}"));
             names.extend(read_dependencies(&format!("server/{part}")));
         }
@@ -107,7 +119,14 @@ fn lower_crates_do_not_depend_on_higher_ones() {
 
 #[test]
 fn restricted_crates_are_used_only_where_allowed() {
-    let all = ALLOWED.iter().map(|(folder, _)| *folder).chain(["sim", "root"]);
+    let all = ALLOWED.iter().map(|(folder, _)| *folder).chain([
+        "sim",
+        "embed",
+        "cli",
+        "cli/base",
+        "cli/bench",
+        "root",
+    ]);
     for folder in all {
         let used = dependencies(folder);
         for (crates, allowed) in RESTRICTED.iter().filter(|(_, allowed)| !allowed.contains(&folder))

@@ -58,7 +58,7 @@ impl Service {
         // The node that forwards a search has checked the status, and waited for its writes.
         let is_own = cx.target.is_none();
         let known = self.records.table(table_name, cx).await?;
-        if is_own && global_index(&known, name).is_none_or(|it| it.status != IndexStatus::Active) {
+        if global_index(&known, name).is_none_or(|it| is_own && it.status != IndexStatus::Active) {
             self.current_indexes(known, IfSilent::Fail, cx).await?;
         }
         let prepare = |table: &Table| {

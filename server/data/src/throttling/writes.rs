@@ -49,7 +49,7 @@ impl Admission {
             )
             || request.makes_room(self.disk_space.is_scarce());
         let may_use_reserve =
-            may_use_reserve && (!self.disk_space.is_exhausted() || replica.has_other_voters());
+            may_use_reserve && (replica.has_other_voters() || !self.disk_space.is_exhausted());
         // A full disk can also stall the log, so it is checked first.
         if !may_use_reserve && let Some(why) = self.own_refusal(replica) {
             return Err(self.refuse_for_storage(why));

@@ -156,7 +156,7 @@ async fn two_old_copies_form_no_quorum_while_the_third_node_is_slow() {
     let mut cluster = start().await;
     let backups = back_up(&mut cluster, [1, 2]).await;
     write(&cluster, "new").await;
-    // The witness must not reach them first. They reach it after many election timeouts.
+    // The witness must not reach them first. They reach it after their election timeout.
     let witness = cluster.config(0).listen;
     let slow = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = slow.local_addr().expect("an address").to_string();
@@ -173,7 +173,10 @@ async fn two_old_copies_form_no_quorum_while_the_third_node_is_slow() {
     let overridden = |node, address: &str| PeerAddress { node, address: address.to_owned() };
     for number in [1, 2] {
         restore(&mut cluster, number, &backups[number - 1]).await;
-        cluster.set_up(number, |config| config.peer_address = vec![overridden(1, &address)]);
+        cluster.set_up(number, |config| {
+            config.peer_address = vec![overridden(1, &address)];
+            config.timing.tick = Duration::from_millis(20);
+        });
     }
     cluster.stop(0).await;
     let nowhere = vec![overridden(2, &witness.to_string()), overridden(3, &witness.to_string())];
