@@ -7,7 +7,7 @@ use std::time::Duration;
 use stator_proto::peer::v1::ReplicaStatusRequest;
 use stator_proto::v1::{NodeState, SetTableCopiesRequest};
 use stator_server::Node;
-use stator_server::config::PeerAddress;
+use stator_server::config::{NodeConfig, PeerAddress};
 use stator_test_support::wait::Wait;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
@@ -21,7 +21,11 @@ use crate::in_process::{Cluster, TEST_TIMEOUT, get, put, serve};
 /// Starts three nodes with small logs, which are quick to copy. The table `music` has the item
 /// `song`.
 async fn start() -> Cluster {
-    let cluster = Cluster::start(3, |_| {}).await;
+    start_with(|_| {}).await
+}
+
+async fn start_with(set_up: impl Fn(&mut NodeConfig)) -> Cluster {
+    let cluster = Cluster::start(3, set_up).await;
     cluster.create_table("music").await;
     write(&cluster, "old").await;
     cluster
@@ -153,7 +157,7 @@ async fn a_copy_from_the_same_run_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_old_copies_form_no_quorum_while_the_third_node_is_slow() {
-    let mut cluster = start().await;
+    let mut cluster = start_with(|config| config.timing.tick = Duration::from_millis(20)).await;
     let backups = back_up(&mut cluster, [1, 2]).await;
     write(&cluster, "new").await;
     // The witness must not reach them first. They reach it after their election timeout.
@@ -173,10 +177,7 @@ async fn two_old_copies_form_no_quorum_while_the_third_node_is_slow() {
     let overridden = |node, address: &str| PeerAddress { node, address: address.to_owned() };
     for number in [1, 2] {
         restore(&mut cluster, number, &backups[number - 1]).await;
-        cluster.set_up(number, |config| {
-            config.peer_address = vec![overridden(1, &address)];
-            config.timing.tick = Duration::from_millis(20);
-        });
+        cluster.set_up(number, |config| config.peer_address = vec![overridden(1, &address)]);
     }
     cluster.stop(0).await;
     let nowhere = vec![overridden(2, &witness.to_string()), overridden(3, &witness.to_string())];
