@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use futures::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use stator_client::{Item, TableDescription};
 use stator_files::dump::{Footer, Header};
 use stator_files::item::is_plain;
+use stator_files::json_lines::{LineForm, item_line};
 use stator_files::{Compression, Packer};
-use stator_proto::json::{item_from_dynamodb_json, item_to_dynamodb_json, item_to_plain_json};
+use stator_proto::json::{item_from_dynamodb_json, item_to_dynamodb_json};
 
 use super::progress::{DumpProgress, ProgressFile, Tracker};
 use super::{csv, extension, parquet};
@@ -302,13 +303,14 @@ impl Lines {
     }
 
     fn items(&mut self, items: &[Item]) -> Result<(), Failure> {
+        let form = match self.format {
+            DumpFormat::Json => LineForm::Plain,
+            DumpFormat::DynamodbJson => LineForm::Wrapped,
+            _ => LineForm::Typed,
+        };
         for item in items {
-            let typed = item_to_dynamodb_json(item);
-            self.write(&match self.format {
-                DumpFormat::Json => item_to_plain_json(item),
-                DumpFormat::DynamodbJson => json!({ "Item": typed }),
-                _ => typed,
-            })?;
+            let line = item_line(item, form).map_err(Failure::refused)?;
+            self.to.write_all(&line).map_err(|error| self.failed(&error))?;
             self.has_more_than_json |= !item.values().all(is_plain);
             self.items += 1;
         }
