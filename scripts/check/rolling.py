@@ -62,11 +62,12 @@ class Node:
         self.data, self.port, self.admin_port = data, free_port(), free_port()
         self.address = f"{HOST}:{self.port}"
         self.process: subprocess.Popen[bytes] | None = None
+        self.settings = SETTINGS
 
     def start(self, program: str, *flags: str) -> None:
         ports = [f"--listen={self.address}", f"--admin-listen={HOST}:{self.admin_port}"]
         command = [program, "serve", f"--data-dir={self.data}", "--log-filter=error", *flags]
-        self.process = subprocess.Popen([*command, *ports, *SETTINGS], stdout=subprocess.DEVNULL)
+        self.process = subprocess.Popen([*command, *ports, *self.settings], stdout=subprocess.DEVNULL)
 
     def stop(self) -> None:
         if self.process:
