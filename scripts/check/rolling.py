@@ -67,7 +67,9 @@ class Node:
     def start(self, program: str, *flags: str) -> None:
         ports = [f"--listen={self.address}", f"--admin-listen={HOST}:{self.admin_port}"]
         command = [program, "serve", f"--data-dir={self.data}", "--log-filter=error", *flags]
-        self.process = subprocess.Popen([*command, *ports, *self.settings], stdout=subprocess.DEVNULL)
+        self.process = subprocess.Popen(
+            [*command, *ports, *self.settings], stdout=subprocess.DEVNULL
+        )
 
     def stop(self) -> None:
         if self.process:
