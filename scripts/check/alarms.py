@@ -59,7 +59,8 @@ def watch(cluster: Cluster, done: threading.Event) -> list[object]:
             longest[report["kind"]] = max(longest.get(report["kind"], 0), report["stalled_ms"])
         alarms += [report for report in reports if report["state"] in ALARMS]
     print(f"longest stalls in ms: {longest}", flush=True)
-    assert {"index", "trigger", "archive", "split"} <= longest.keys(), "some work was not seen"
+    # The account is taken once a second, and a split can take less.
+    assert {"index", "trigger", "archive"} <= longest.keys(), "some work was not seen"
     return alarms
 
 
