@@ -91,7 +91,7 @@ def read_budgets() -> dict[str, int]:
 def write_budgets(sizes: dict[str, int]) -> None:
     compiler = f"{output('rustc', '--version')} {output('rustc', '--print=host-tuple')}".split()
     lines = [
-        "# The budgets of code in kB. `scripts/check/code_size.py --write` sets all of them anew.",
+        "# The budgets of code in kB. `scripts/check/code_size.py --write` updates all of them.",
         f"# Measured with Rust {compiler[1]} on {compiler[-1]}, plus {MARGIN_PERCENT}%.",
     ]
     for name, size in sizes.items():
