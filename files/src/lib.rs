@@ -11,10 +11,10 @@
 //! 5. `sink` applies the user's types, checks the size, and numbers the changes.
 //!
 //! [`folder`] finds the data files in the folders that other programs write, and [`export`] those
-//! of a DynamoDB export to S3. `json_lines` writes the items of a dump, [`Packer`] compresses it,
-//! and `mark` identifies one in CSV. `templates` reads the definitions of tables for `stator local
-//! --init`. `parquet` has its own steps and bounds, and shares only the last step. `user_json`
-//! reads JSON that is small enough for memory, such as arguments and definitions.
+//! of a DynamoDB export to S3. [`Packer`] compresses a dump, and `mark` identifies one in CSV.
+//! `templates` reads the definitions of tables for `stator local --init`. `parquet` has its own
+//! steps and bounds, and shares only the last step. `user_json` reads JSON that is small enough for
+//! memory, such as arguments and definitions.
 //!
 //! # Invariants
 //! - A file of text is read once, from start to end, so that it can be a pipe.
@@ -34,8 +34,6 @@ pub mod folder;
 pub mod grid;
 pub mod item;
 mod json;
-#[doc(hidden)]
-pub mod json_lines;
 mod kinds;
 #[doc(hidden)]
 pub mod mark;

@@ -1,5 +1,6 @@
 //! `stator dump`: writes a table's items to a file or to standard output.
 
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal as _, Seek as _, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -12,9 +13,10 @@ use serde_json::Value;
 use stator_client::{Item, TableDescription};
 use stator_files::dump::{Footer, Header};
 use stator_files::item::is_plain;
-use stator_files::json_lines::{LineForm, item_line};
 use stator_files::{Compression, Packer};
-use stator_proto::json::{item_from_dynamodb_json, item_to_dynamodb_json};
+use stator_proto::json::{
+    TypedItem, item_from_dynamodb_json, item_to_dynamodb_json, item_to_plain_json,
+};
 
 use super::progress::{DumpProgress, ProgressFile, Tracker};
 use super::{csv, extension, parquet};
@@ -303,14 +305,13 @@ impl Lines {
     }
 
     fn items(&mut self, items: &[Item]) -> Result<(), Failure> {
-        let form = match self.format {
-            DumpFormat::Json => LineForm::Plain,
-            DumpFormat::DynamodbJson => LineForm::Wrapped,
-            _ => LineForm::Typed,
-        };
         for item in items {
-            let line = item_line(item, form).map_err(Failure::refused)?;
-            self.to.write_all(&line).map_err(|error| self.failed(&error))?;
+            let typed = TypedItem(item);
+            match self.format {
+                DumpFormat::Json => self.write(&item_to_plain_json(item)),
+                DumpFormat::DynamodbJson => self.write(&BTreeMap::from([("Item", typed)])),
+                _ => self.write(&typed),
+            }?;
             self.has_more_than_json |= !item.values().all(is_plain);
             self.items += 1;
         }
