@@ -42,6 +42,7 @@ DEPLOYMENTS: dict[str, tuple[str, Deployment]] = {
     "embedded": ("embedded", embedded),
     "cluster": ("with the Rust client", _three_nodes(stator.Nodes.client, has_index=False)),
     "indexed": ("with a global index", _three_nodes(stator.Nodes.client, has_index=True)),
+    "grpc": ("over plain gRPC", _three_nodes(stator.Nodes.grpc, has_index=False)),
     "http": ("over HTTP", _three_nodes(stator.Nodes.http, has_index=False)),
     "http-indexed": ("over HTTP with an index", _three_nodes(stator.Nodes.http, has_index=True)),
 }
