@@ -11,16 +11,16 @@ use std::sync::Once;
 use std::thread::LocalKey;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use prost::Message;
 use stator_model::sync::Mutex;
+use stator_proto::rpc::{Outbound, RawCodec};
 use stator_server::{FuzzService, Node};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tonic::client::Grpc;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::{Ascii, MetadataKey, MetadataMap, MetadataValue};
 use tonic::{Request, Response, Status, Streaming};
@@ -146,9 +146,9 @@ impl RunningNode {
         messages: impl Stream<Item = Bytes> + Send + 'static,
     ) -> Result<Response<Streaming<Bytes>>, Status> {
         let mut service = Grpc::new(self.service.clone()).max_decoding_message_size(usize::MAX);
-        let mut request = Request::new(messages);
+        let mut request = Request::new(messages.map(Outbound::encoded));
         *request.metadata_mut() = metadata;
-        service.streaming(request, PathAndQuery::from_static(path), Raw).await
+        service.streaming(request, PathAndQuery::from_static(path), RawCodec).await
     }
 
     /// Opens a stream with one message. It stays open until the result is dropped. Returns `None`
@@ -265,41 +265,4 @@ fn begin_series() {
             next(panic);
         }));
     });
-}
-
-/// A codec that passes messages through as bytes.
-struct Raw;
-
-impl Codec for Raw {
-    type Encode = Bytes;
-    type Decode = Bytes;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for Raw {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn encode(&mut self, message: Bytes, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        to.put(message);
-        Ok(())
-    }
-}
-
-impl Decoder for Raw {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(from.copy_to_bytes(from.remaining())))
-    }
 }
