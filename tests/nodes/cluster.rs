@@ -323,10 +323,7 @@ impl Cluster {
     fn cut_off(&self, node: usize, is_cut: bool) {
         let own = self.nodes[node].number;
         let others = self.nodes.iter().map(|node| node.number).chain([CLIENTS]);
-        for other in others.filter(|other| *other != own) {
-            self.world.network.cut((own, other), is_cut);
-            self.world.network.cut((other, own), is_cut);
-        }
+        self.world.network.cut_off(own, others, is_cut);
     }
 
     /// Kills all nodes, and returns their coverage counts.

@@ -33,12 +33,7 @@ async fn operate(world: Arc<World>, steps: Steps) -> Result<(), String> {
     let transport = transport.map_err(|error| error.to_string())?;
     let patient = Client::builder(transport.clone()).timeout(Duration::from_secs(30)).build();
     let once = Client::builder(transport).retry(RetryPolicy::never()).timeout(CALL_TIMEOUT).build();
-    let isolate = |is_cut: bool| {
-        for other in (1..=NODES).filter(|other| *other != follower) {
-            world.network.cut((follower, other), is_cut);
-            world.network.cut((other, follower), is_cut);
-        }
-    };
+    let isolate = |is_cut| world.network.cut_off(follower, 1..=NODES, is_cut);
 
     patient.put_item().table_name(TABLE).item("id", "early").send().await.map_err(text)?;
     isolate(true);

@@ -54,6 +54,14 @@ impl Network {
         self.0.lock().delays_ms.get(&link).copied().unwrap_or(0)
     }
 
+    /// Cuts the links between a host and the others in both directions, or repairs them.
+    pub(crate) fn cut_off(&self, host: u8, others: impl IntoIterator<Item = u8>, is_cut: bool) {
+        for other in others.into_iter().filter(|other| *other != host) {
+            self.cut((host, other), is_cut);
+            self.cut((other, host), is_cut);
+        }
+    }
+
     /// Cuts a link in one direction, or repairs it.
     pub(crate) fn cut(&self, link: Link, is_cut: bool) {
         let mut state = self.0.lock();

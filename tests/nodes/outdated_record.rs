@@ -4,14 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator::{Client, GrpcTransport, KeyType, RetryPolicy, StreamView};
+use stator::{Client, GrpcTransport, RetryPolicy};
 use stator_model::ErrorKind;
 use stator_model::stream::ShardId;
 use tokio::time::sleep;
 
 use crate::cluster::{NODE_OF_OTHER_REGION, NODES, address};
 use crate::machine::World;
-use crate::round::within;
 use crate::scenario::{self, Step, Steps};
 
 const TABLE: &str = "music";
@@ -28,22 +27,12 @@ async fn operate(world: Arc<World>, steps: Steps) -> Result<(), String> {
     let transport = GrpcTransport::builder().endpoint(address(1)).direct(false).build();
     let transport = transport.map_err(|error| error.to_string())?;
     let client = Client::builder(transport).retry(RetryPolicy::never()).build();
-    within("the table is created", async || {
-        let create = client.create_table().table_name(TABLE).partition_key("id", KeyType::S);
-        match create.partitions(1).stream(StreamView::NewImage).send().await {
-            Err(error) if !error.is_resource_in_use() => Err(text(error)),
-            _ => client.wait_until_active(TABLE).await.map_err(text),
-        }
-    })
-    .await?;
+    scenario::create_with_stream(&client, TABLE).await?;
     let mut streams = client.list_streams().table_name(TABLE).send().await.map_err(text)?.streams;
     let arn = streams.pop().ok_or("the table has no stream")?.stream_arn;
 
     expect_refusals(&client, &arn, [ErrorKind::ResourceNotFound, ErrorKind::Validation]).await?;
-    for other in 2..=NODES {
-        world.network.cut((1, other), true);
-        world.network.cut((other, 1), true);
-    }
+    world.network.cut_off(1, 1..=NODES, true);
     // The node may have led the catalog, with a lease.
     sleep(Duration::from_secs(3)).await;
     expect_refusals(&client, &arn, [ErrorKind::Unavailable; 2]).await

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use object_store::ObjectStore;
+use stator::{Client, KeyType, StreamView};
 use stator_model::sync::Mutex;
 
 use crate::cluster::{CLIENTS, Cluster, Prepare};
 use crate::machine::{Host, World};
+use crate::round::within;
 use crate::{PANIC, ROUND_MS, on_all_processors};
 
 /// Something that happens to a host.
@@ -98,4 +100,16 @@ where
     clients.kill();
     cluster.stop();
     result.unwrap_or_else(|| Err("the scenario does not end".to_owned()))
+}
+
+/// Creates a table with one partition and a stream, and waits until it is active.
+pub(crate) async fn create_with_stream(client: &Client, table: &str) -> Result<(), String> {
+    let create = || async move {
+        let create = client.create_table().table_name(table).partition_key("id", KeyType::S);
+        match create.partitions(1).stream(StreamView::NewImage).send().await {
+            Err(error) if !error.is_resource_in_use() => Err(error.to_string()),
+            _ => client.wait_until_active(table).await.map_err(|error| error.to_string()),
+        }
+    };
+    within("the table is created", create).await
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use stator::{Client, GrpcTransport, KeyType, StreamView};
+use stator::{Client, GrpcTransport};
 use stator_model::api::Shard;
 use stator_server::{SplitFaults, plant_in_splits};
 use tokio::time::sleep;
@@ -37,7 +37,7 @@ pub(crate) fn run() -> bool {
 async fn operate(steps: Steps) -> Result<(), String> {
     steps.lock().push_back(Step::Lose(NODE_OF_OTHER_REGION));
     let client = client_of(1);
-    within("the table is created", || create(&client)).await?;
+    scenario::create_with_stream(&client, TABLE).await?;
     write_and_read(&client, 0).await?;
     within("the split is reserved", || reserve(&client)).await?;
     sleep(ROUND_PAUSE).await;
@@ -64,14 +64,6 @@ async fn operate(steps: Steps) -> Result<(), String> {
 pub(crate) fn client_of(node: u8) -> Client {
     let transport = GrpcTransport::builder().endpoint(address(node)).direct(false).build();
     Client::builder(transport.expect("an endpoint")).timeout(Duration::from_secs(5)).build()
-}
-
-async fn create(client: &Client) -> Result<(), String> {
-    let create = client.create_table().table_name(TABLE).partition_key("id", KeyType::S);
-    match create.partitions(1).stream(StreamView::NewImage).send().await {
-        Err(error) if !error.is_resource_in_use() => Err(error.to_string()),
-        _ => client.wait_until_active(TABLE).await.map_err(|error| error.to_string()),
-    }
 }
 
 /// Orders the split. Fails until it is in progress.
