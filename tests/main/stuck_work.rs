@@ -43,8 +43,13 @@ impl Faults {
 
     /// Stops the tasks of this name, and lets all others continue.
     fn stop(&self, task: &str) {
+        self.set(&format!("stopped_task = '{task}'"));
+    }
+
+    /// Replaces all faults with this one.
+    fn set(&self, fault: &str) {
         let (file, new) = (self.dir().join("faults.toml"), self.dir().join("faults.new"));
-        let text = format!("patience_divisor = 60\nstopped_task = '{task}'");
+        let text = format!("patience_divisor = 60\n{fault}");
         fs::write(&new, text).and_then(|()| fs::rename(new, file)).expect("written");
     }
 
@@ -173,6 +178,24 @@ fn an_import_that_never_starts_is_named() {
     assert!(eventually(|| has_alarm(&database, "ALARM: the import ")));
     faults.stop("");
     database.wait_until_healthy();
+}
+
+#[test]
+fn a_jump_of_the_clocks_that_the_store_refuses_is_an_alarm() {
+    let faults = Faults::new();
+    faults.set("wall_clock_offset_ms = -1000000");
+    let (_node, database) = faults.serve(&["--backup-store=store", "--backup-interval=1s"]);
+    run(&database, "table update music --recovery 1");
+    let status = database.run(&["status", "--output", "json"]).json();
+    let cluster = stator_backup::names::cluster(status["cluster_id"].as_str().expect("an id"));
+    // A file cannot replace a folder.
+    let copy = faults.dir().join("store").join(cluster).join("clock-jumps.json");
+    fs::create_dir_all(&copy).expect("created");
+    faults.set("");
+    let is_named = || has_alarm(&database, "a step of the jumps of the clocks is stuck");
+    assert!(eventually(is_named), "{:?}", database.run(&["status"]));
+    fs::remove_dir(&copy).expect("removed");
+    assert!(eventually(|| copy.is_file() && !is_named()), "{:?}", database.run(&["status"]));
 }
 
 #[test]

@@ -51,7 +51,7 @@ impl Shifts {
     }
 
     /// Brings the record up to date, and its copy in the store unless that has the revision
-    /// `copied`. Returns whether both are.
+    /// `copied`. Returns whether both are. A node without a store makes no copy.
     async fn record_jumps(&self, copied: &mut u64, cx: &CallContext) -> Result<bool> {
         let (pending, Some(now_ms)) = (self.time.jump(), self.clock.agreed_ms()) else {
             return Ok(false);
@@ -69,9 +69,11 @@ impl Shifts {
             }
             return Ok(false);
         }
-        if revision != *copied {
+        if revision != *copied
+            && let Some(store) = self.store.own.as_deref()
+        {
             let name = name_in(&self.catalog.cluster_folder(cx).await?);
-            self.store.in_time(cx, document::put(self.store.get()?, &name, &known)).await?;
+            self.store.in_time(cx, document::put(store, &name, &known)).await?;
             *copied = revision;
         }
         Ok(true)
@@ -140,6 +142,8 @@ impl Job for JumpJob {
     type Record = ();
     type Memory = JumpMemory;
     const INTERVAL: Duration = Duration::from_secs(1);
+    /// A jump does not change the catalog.
+    const RECHECK_INTERVAL: Duration = Duration::ZERO;
 
     async fn list(&self) -> Result<Vec<(String, ())>> {
         Ok(jobs::whole_cluster())
@@ -147,12 +151,13 @@ impl Job for JumpJob {
 
     async fn step(&self, (): (), JumpMemory { copied, settled }: &mut JumpMemory) -> Result<bool> {
         let (shifts, is_pending) = (&self.0, self.0.time.jump().is_some());
-        if is_pending || settled.is_none_or(|at| at.elapsed() >= RECHECK_AFTER) {
-            // An error is not reported, because a node may have no store for the copy.
-            let recorded = shifts.record_jumps(copied, &shifts.catalog.context()).await;
-            *settled = (recorded == Ok(true) && !is_pending).then(Instant::now);
+        if !is_pending && settled.is_some_and(|at| at.elapsed() < RECHECK_AFTER) {
+            return Ok(true);
         }
-        Ok(false)
+        *settled = None;
+        let is_recorded = shifts.record_jumps(copied, &shifts.catalog.context()).await?;
+        *settled = (is_recorded && !is_pending).then(Instant::now);
+        Ok(is_recorded)
     }
 
     /// A pending jump has a warning until it is accepted.
