@@ -8,7 +8,7 @@ use stator_test_workload::runner::{Runner, Trial, verdict};
 
 use crate::{
     SEEDS, feeds, isolation, jobs, losses, mutations, outdated_record, replay, routes, run_seeds,
-    triggers, unrecorded_split, vectors, write_trace, zones,
+    triggers, unreachable_leader, unrecorded_split, vectors, write_trace, zones,
 };
 
 const USAGE: &str = "\
@@ -40,6 +40,11 @@ fn tests() -> Vec<Trial> {
         test("jobs::calls", || jobs::fail_each_call(0..usize::MAX)).with_ignored_flag(true),
         test("routes", routes::run),
         test("isolation", isolation::run),
+        test("unreachable_leader::reads", || unreachable_leader::run(unreachable_leader::reads)),
+        test("unreachable_leader::writes", || unreachable_leader::run(unreachable_leader::writes)),
+        test("unreachable_leader::partial_partition", || {
+            unreachable_leader::run(unreachable_leader::partial_partition)
+        }),
         test("outdated_record", outdated_record::run),
         test("feeds", || feeds::run_seeds(feeds::SEEDS)),
         test("vectors", || vectors::run_seeds(vectors::SEEDS)),

@@ -14,10 +14,10 @@ use crate::machine::World;
 use crate::mutations::{TABLE, create_table};
 use crate::scenario::{self, Step, Steps};
 
-/// The timeout of each write. It is below the 10 s that it takes to detect a dead connection.
-const CALL_TIMEOUT: Duration = Duration::from_secs(9);
+/// The timeout of each request. It is below the 10 s that it takes to detect a dead connection.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(9);
 /// Long enough for a node to notice that it has no leader.
-const NOTICE_TIME: Duration = Duration::from_secs(3);
+pub(crate) const NOTICE_TIME: Duration = Duration::from_secs(3);
 
 /// Runs the scenario, and returns whether it passed.
 pub(crate) fn run() -> bool {

@@ -33,8 +33,9 @@
 //! [`triggers`]: the delivery of changes through such events.
 //! [`zones`]: distant zones, their loss, and the placement of replicas and leaders.
 //! [`isolation`]: writes on a node that reaches no other one.
+//! [`unreachable_leader`]: requests on nodes that do not reach their leader.
 //! [`mutations`]: the bugs planted in routing.
-//! [`scenario`] runs these eleven.
+//! [`scenario`] runs these twelve.
 
 #![allow(clippy::print_stdout)]
 
@@ -57,6 +58,7 @@ mod scenario;
 mod splits;
 mod storage;
 mod triggers;
+mod unreachable_leader;
 mod unrecorded_split;
 mod vectors;
 mod zones;

@@ -110,6 +110,11 @@ pub(crate) async fn create_table() -> Result<u8, String> {
         }
     })
     .await?;
+    find_leader(&transport).await
+}
+
+/// Returns the node that leads the table's partition.
+pub(crate) async fn find_leader(transport: &GrpcTransport) -> Result<u8, String> {
     let cluster = transport.describe_cluster().await.map_err(|error| error.to_string())?;
     let leader = cluster
         .partitions

@@ -3,7 +3,6 @@
 mod catch_up;
 pub(crate) mod disk;
 mod own_writes;
-mod partial_partition;
 mod rebuild;
 mod stopped_partition;
 pub(crate) mod unresponsive_node;

@@ -2,15 +2,10 @@
 //! packets.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
-use stator_model::api::{
-    BatchGetItem, DeleteTable, DescribeTable, GetItem, KeysAndAttributes, PutItem, Query,
-    QueryAnswer, Scan,
-};
-use stator_model::error::Applied;
+use stator_model::api::{DeleteTable, DescribeTable};
 use stator_model::sync::Mutex;
-use stator_model::{Answer, AttributeValue, EncodedItem, ErrorKind, Item, Request};
+use stator_model::{AttributeValue, Item};
 use stator_proto::peer::v1 as wire;
 use stator_server::config::NodeConfig;
 use stator_test_support::wait::Wait;
@@ -20,9 +15,6 @@ use crate::in_process::{Cluster, TEST_TIMEOUT, call, get, put};
 use crate::server::membership::joining::describe_cluster;
 use crate::server::membership::peers::Sender;
 use stator_test_support::relay::{Relay, Way};
-
-/// The timeout of each request. It is below the 10 s that it takes to detect a dead connection.
-const CALL_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// A proxy in front of a node, which can hold back all its traffic.
 pub(super) struct Proxy {
@@ -67,33 +59,6 @@ pub(super) fn key(id: &str) -> Item {
     Item::from([("id".to_owned(), AttributeValue::from(id))])
 }
 
-fn reads() -> Vec<Request> {
-    let wanted = KeysAndAttributes {
-        keys: vec![key("song")],
-        consistent_read: true,
-        ..KeysAndAttributes::default()
-    };
-    vec![
-        Query {
-            table_name: "music".into(),
-            key_condition_expression: "id = :id".into(),
-            expression_attribute_values: [(":id".to_owned(), "song".into())].into(),
-            consistent_read: Some(true),
-            ..Query::default()
-        }
-        .into(),
-        Scan { table_name: "music".into(), consistent_read: Some(true), ..Scan::default() }.into(),
-        BatchGetItem { request_items: [("music".to_owned(), wanted)].into() }.into(),
-        GetItem {
-            table_name: "music".into(),
-            key: key("song"),
-            consistent_read: true,
-            ..GetItem::default()
-        }
-        .into(),
-    ]
-}
-
 /// Which node leads the only partition of the table.
 pub(crate) async fn leader(cluster: &Cluster) -> usize {
     for number in 0..3 {
@@ -105,61 +70,6 @@ pub(crate) async fn leader(cluster: &Cluster) -> usize {
         }
     }
     panic!("there is no leader");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reads_find_the_new_leader_and_writes_report_an_unknown_outcome() {
-    for round in 0..2 {
-        let (cluster, proxies) = start_with_proxies().await;
-        cluster.create_table("music").await;
-        put(&cluster.node(0), "music", "song", "kept").await;
-        let leader = leader(&cluster).await;
-        let others: Vec<_> = (0..3).filter(|n| *n != leader).map(|n| cluster.node(n)).collect();
-        for node in &others {
-            assert_eq!(get(node, "music", "song").await.as_deref(), Some("kept"));
-        }
-        proxies[leader].link.hold();
-        if round == 0 {
-            let calls = reads().into_iter().flat_map(|read| {
-                others.iter().map(move |node| {
-                    let (node, read) = (node.clone(), read.clone());
-                    // The timeout leaves enough time for an election.
-                    async move { node.call(&read, "test".into(), Some(CALL_TIMEOUT)).await }
-                })
-            });
-            for answer in futures::future::join_all(calls).await {
-                let found = match answer.expect("the new leader answers") {
-                    Answer::Query(QueryAnswer { count, .. }) => count as usize,
-                    Answer::Scan(answer) => answer.count as usize,
-                    Answer::BatchGetItem(answer) => answer.responses["music"].len(),
-                    Answer::GetItem(answer) => usize::from(answer.item.is_some()),
-                    other => panic!("{other:?}"),
-                };
-                assert_eq!(found, 1);
-            }
-        } else {
-            let item = EncodedItem::encode(&key("late"));
-            let request = PutItem { table_name: "music".into(), item, ..PutItem::default() };
-            let request = Request::from(request);
-            let writes =
-                others.iter().map(|node| node.call(&request, "test".into(), Some(CALL_TIMEOUT)));
-            for error in futures::future::join_all(writes).await.into_iter().filter_map(Result::err)
-            {
-                // The write was sent, so its outcome is unknown. The node reports this before the
-                // deadline.
-                assert_eq!(error.kind(), ErrorKind::Uncertain, "{error}");
-                assert_eq!(error.applied(), Applied::Unknown);
-            }
-            for node in &others {
-                let brief = Some(Duration::from_secs(5));
-                let again = node.call(&request, "test".into(), brief).await;
-                again.expect("the new leader is known");
-            }
-        }
-        proxies[leader].link.release();
-        drop(others);
-        cluster.wait_equal().await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
