@@ -14,6 +14,9 @@ use crate::server::hostile::calls::one_node;
 use crate::server::support::baseline::{Baseline, Rng};
 use crate::server::support::raw_client::tcp;
 
+/// Longer than the wait for a reply, so that no call ends by its timeout.
+const CALL_TIMEOUT_MS: u32 = 2 * TEST_TIMEOUT.as_millis() as u32;
+
 /// The client's end of a lane.
 struct Lane {
     stream: TcpStream,
@@ -32,7 +35,7 @@ impl Lane {
 
     async fn send(&mut self, number: u32, request: impl Into<Request>) {
         let mut out = BytesMut::new();
-        assert_eq!(lane::put_call(&mut out, number, 5_000, "", request.into()), Ok(true));
+        assert_eq!(lane::put_call(&mut out, number, CALL_TIMEOUT_MS, "", request.into()), Ok(true));
         self.stream.write_all(&out).await.expect("written");
     }
 

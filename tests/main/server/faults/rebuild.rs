@@ -10,6 +10,7 @@ use stator_model::{Answer, AttributeValue, Item};
 use stator_server::Node;
 use stator_server::config::{ByteSize, EngineKind, NodeConfig};
 use stator_test_support::wait::until;
+use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
 use crate::in_process::{Cluster, TEST_TIMEOUT, call, get, put};
@@ -314,6 +315,46 @@ fn slow_snapshots(config: &mut NodeConfig) {
 
 const LARGE: usize = 200_000;
 
+/// Holds back the snapshots of all nodes, so that a rebuild cannot end before the test allows it.
+struct SnapshotHold(TempDir);
+
+impl SnapshotHold {
+    fn new() -> Self {
+        let hold = Self(tempfile::tempdir().expect("a directory"));
+        hold.release();
+        hold
+    }
+
+    fn file(&self) -> PathBuf {
+        self.0.path().join("faults.toml")
+    }
+
+    fn set_faults(&self, text: &str) {
+        let new = self.0.path().join("faults.new");
+        fs::write(&new, text).and_then(|()| fs::rename(&new, self.file())).expect("written");
+    }
+
+    /// Starts a cluster whose last node waits for the snapshots of its rebuild.
+    async fn start_rebuild(&self) -> Cluster {
+        let mut cluster = Cluster::start(3, |config| {
+            slow_snapshots(config);
+            config.faults = Some(self.file());
+        })
+        .await;
+        fill(&cluster, LARGE).await;
+        cluster.wait_equal().await;
+        self.set_faults("stopped_task = 'the sending of snapshots'");
+        // The nodes poll the file. If one is late, its snapshot is still slow.
+        sleep(Duration::from_millis(500)).await;
+        crash_and_rebuild(&mut cluster).await;
+        cluster
+    }
+
+    fn release(&self) {
+        self.set_faults("");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rebuild_resumes_after_a_crash() {
     let mut cluster = Cluster::start(3, slow_snapshots).await;
@@ -354,9 +395,8 @@ async fn read_eventual(node: &Node, id: &str) -> Option<Option<String>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rebuilding_replica_serves_no_reads_and_delays_other_rebuilds() {
-    let mut cluster = Cluster::start(3, slow_snapshots).await;
-    fill(&cluster, LARGE).await;
-    crash_and_rebuild(&mut cluster).await;
+    let hold = SnapshotHold::new();
+    let mut cluster = hold.start_rebuild().await;
     // A read is forwarded or fails. The empty replica must never serve it.
     let is_rebuilding = || rebuild_marker(&cluster).exists();
     for _ in 0..20 {
@@ -369,6 +409,7 @@ async fn a_rebuilding_replica_serves_no_reads_and_delays_other_rebuilds() {
     // Two nodes never rebuild at once: the second node's start waits for the first.
     cluster.crash(1).await;
     cluster.set_up(1, rebuild);
+    hold.release();
     cluster.restart(1).await;
     assert!(!cluster.node(2).unready().iter().any(|why| why.contains("missing their data")));
     check(&cluster, LARGE).await;
@@ -376,14 +417,8 @@ async fn a_rebuilding_replica_serves_no_reads_and_delays_other_rebuilds() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rebuilding_replica_votes_but_never_leads() {
-    // The election must end before the snapshot has arrived.
-    let set_up = |config: &mut NodeConfig| {
-        slow_snapshots(config);
-        config.timing.tick = Duration::from_millis(20);
-    };
-    let mut cluster = Cluster::start(3, set_up).await;
-    fill(&cluster, LARGE).await;
-    crash_and_rebuild(&mut cluster).await;
+    let hold = SnapshotHold::new();
+    let mut cluster = hold.start_rebuild().await;
     cluster.set_up(2, |config| config.rebuild_engine = false);
     cluster.crash(0).await;
     // Only node 1 can lead, and it is elected with the vote of the rebuilding node.
@@ -399,6 +434,7 @@ async fn a_rebuilding_replica_votes_but_never_leads() {
         sleep(Duration::from_millis(20)).await;
     }
     drop(node);
+    hold.release();
     cluster.restart(0).await;
     cluster.restart(1).await;
     check(&cluster, LARGE).await;

@@ -26,7 +26,8 @@ use crate::in_process::{Cluster, call, get, put};
 use crate::server::hostile::peers::send;
 use crate::server::membership::peers::Sender;
 
-/// The timeout of a batch that includes unavailable partitions.
+/// The timeout of a batch that includes unavailable partitions. A busy machine can exceed it, so
+/// the tests repeat such a batch.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The configuration of a node that joins `cluster`.
@@ -147,8 +148,16 @@ async fn a_node_without_a_quorum_still_describes_the_cluster() {
     }
     // A node that sends messages but does not answer calls is suspect, not dead.
     let sender = Sender::of(&cluster, 1);
-    send(&cluster.node(0), &sender, sender.hello(), vec![Vec::new()]).await;
-    assert_eq!(describe_cluster(&cluster, 0).await.nodes[1].liveness(), suspect);
+    let wait = Wait::start().every_ms(100);
+    loop {
+        send(&cluster.node(0), &sender, sender.hello(), vec![Vec::new()]).await;
+        let seen = describe_cluster(&cluster, 0).await.nodes[1].liveness();
+        if seen == suspect {
+            break;
+        }
+        assert_eq!(seen, Liveness::Dead);
+        wait.again("a node that sends messages is shown as dead").await;
+    }
     cluster.restart(1).await;
     cluster.wait_ready().await;
     while describe_cluster(&cluster, 0).await.nodes[1].liveness() != alive {
@@ -229,14 +238,14 @@ async fn a_node_that_joined_holds_and_serves_its_part_of_a_new_table() {
 }
 
 /// Puts items with these ids in one batch. Returns the unprocessed ids.
-async fn put_batch(node: &Node, ids: &[String]) -> Result<Vec<String>, Error> {
+async fn put_batch(node: &Node, ids: &[String], timeout: Duration) -> Result<Vec<String>, Error> {
     let put = |id: &String| WriteRequest::Put(EncodedItem::encode(&item(id)));
     let writes = ids.iter().map(put).collect();
     let request = BatchWriteItem {
         request_items: [("after".to_owned(), writes)].into(),
         ..BatchWriteItem::default()
     };
-    let answer = node.call(&request.into(), "test".into(), Some(BATCH_TIMEOUT)).await?;
+    let answer = node.call(&request.into(), "test".into(), Some(timeout)).await?;
     let Answer::BatchWriteItem(mut answer) = answer else { panic!("{answer:?}") };
     let unprocessed = answer.unprocessed_items.remove("after").unwrap_or_default();
     let id_of = |write: WriteRequest| match write {
@@ -311,21 +320,31 @@ async fn batches_return_items_without_a_quorum_as_unprocessed() {
         // partitions may still be electing one.
         let deadline = Instant::now() + crate::in_process::TEST_TIMEOUT;
         loop {
-            let unprocessed = put_batch(&node, &ids).await.map(sorted);
+            let unprocessed = put_batch(&node, &ids, BATCH_TIMEOUT).await.map(sorted);
             if unprocessed.as_ref().is_ok_and(|unprocessed| *unprocessed == lost) {
                 break;
             }
             assert!(Instant::now() < deadline, "{unprocessed:?} is left over instead of {lost:?}");
         }
-        assert_eq!(put_batch(&node, &served).await.expect("written"), Vec::<String>::new());
-        let (found, unprocessed) = get_batch(&node, &ids).await.expect("some of it is read");
-        assert_eq!(sorted(found), sorted(served.clone()));
-        assert_eq!(sorted(unprocessed), sorted(lost.clone()));
+        let unprocessed = put_batch(&node, &served, crate::in_process::TEST_TIMEOUT).await;
+        assert_eq!(unprocessed.expect("written"), Vec::<String>::new());
+        let wait = Wait::start();
+        loop {
+            let read = get_batch(&node, &ids).await;
+            if let Ok((found, unprocessed)) = &read {
+                assert_eq!(sorted([&found[..], &unprocessed[..]].concat()), sorted(ids.clone()));
+                assert!(found.iter().all(|id| served.contains(id)), "{found:?}");
+                if found.len() == served.len() {
+                    break;
+                }
+            }
+            wait.again(format!("{read:?} instead of {served:?}")).await;
+        }
         // If no item can be processed, the batch fails and reports that nothing was applied.
         let refused = get_batch(&node, &lost).await.expect_err("nothing is read");
         let transient = [ErrorKind::Unavailable, ErrorKind::DeadlineExceeded];
         assert!(transient.contains(&refused.kind()), "{refused}");
-        let refused = put_batch(&node, &lost).await.expect_err("nothing is written");
+        let refused = put_batch(&node, &lost, BATCH_TIMEOUT).await.expect_err("nothing is written");
         assert!(
             transient.contains(&refused.kind()) && refused.applied() == Applied::No,
             "{refused}"
