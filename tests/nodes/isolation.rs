@@ -14,10 +14,10 @@ use crate::machine::World;
 use crate::mutations::{TABLE, create_table};
 use crate::scenario::{self, Step, Steps};
 
-/// The timeout of each write. It is below the 10 s that it takes to detect a dead connection.
-const CALL_TIMEOUT: Duration = Duration::from_secs(9);
+/// The timeout of each request. It is below the 10 s that it takes to detect a dead connection.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(9);
 /// Long enough for a node to notice that it has no leader.
-const NOTICE_TIME: Duration = Duration::from_secs(3);
+pub(crate) const NOTICE_TIME: Duration = Duration::from_secs(3);
 
 /// Runs the scenario, and returns whether it passed.
 pub(crate) fn run() -> bool {
@@ -33,12 +33,7 @@ async fn operate(world: Arc<World>, steps: Steps) -> Result<(), String> {
     let transport = transport.map_err(|error| error.to_string())?;
     let patient = Client::builder(transport.clone()).timeout(Duration::from_secs(30)).build();
     let once = Client::builder(transport).retry(RetryPolicy::never()).timeout(CALL_TIMEOUT).build();
-    let isolate = |is_cut: bool| {
-        for other in (1..=NODES).filter(|other| *other != follower) {
-            world.network.cut((follower, other), is_cut);
-            world.network.cut((other, follower), is_cut);
-        }
-    };
+    let isolate = |is_cut| world.network.cut_off(follower, 1..=NODES, is_cut);
 
     patient.put_item().table_name(TABLE).item("id", "early").send().await.map_err(text)?;
     isolate(true);
