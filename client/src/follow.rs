@@ -1,7 +1,7 @@
 //! Follows the changes of a table: all shards of its stream as one Rust stream.
 
-mod lineage;
 mod shard;
+mod splits;
 mod starts;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,9 +16,9 @@ use stator_model::error::ErrorKind;
 use stator_model::stream::StreamArn;
 use tokio::time::{Instant, sleep};
 
-use self::lineage::{Event, Lineage};
 pub(crate) use self::shard::ShardReader;
 use self::shard::{END, OLDEST, PAUSE_MIN};
+use self::splits::{Event, Lineage};
 pub(crate) use self::starts::ShardStart;
 use crate::Client;
 use crate::error::{Error, Result};

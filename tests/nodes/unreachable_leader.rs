@@ -7,7 +7,7 @@ use futures::future::{join_all, try_join_all};
 use stator::{AttributeValue, Client, GrpcTransport, Item, RetryPolicy};
 use stator_model::ErrorKind;
 use stator_model::error::Applied;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::{NODE_OF_OTHER_REGION, NODES, address};
 use crate::isolation::{CALL_TIMEOUT, NOTICE_TIME};
@@ -29,23 +29,29 @@ where
 pub(crate) async fn reads(world: Arc<World>, steps: Steps) -> Result<(), String> {
     let (leader, clients) = prepare(steps).await?;
     world.network.cut_off(leader, 1..=NODES, true);
-    try_join_all(clients.iter().map(read_in_each_way)).await.map(drop)
+    try_join_all(clients.iter().map(read_in_each_way)).await?;
+    rejoin(&world, leader).await
 }
 
 /// A write that was sent to the old leader has an unknown outcome. The next one succeeds.
 pub(crate) async fn writes(world: Arc<World>, steps: Steps) -> Result<(), String> {
     let (leader, clients) = prepare(steps).await?;
     world.network.cut_off(leader, 1..=NODES, true);
+    let start = Instant::now();
     for result in join_all(clients.iter().map(put)).await {
         let outcome = result.as_ref().err().map(|error| (error.kind(), error.applied()));
         if outcome != Some((ErrorKind::Uncertain, Applied::Unknown)) {
             return Err(format!("a write to the old leader ended with {result:?}"));
         }
     }
+    // The client's own timeout gives the same error.
+    if start.elapsed() >= CALL_TIMEOUT {
+        return Err("a follower did not answer the write".to_owned());
+    }
     for client in &clients {
         put(client).await.map_err(|error| format!("the new leader is not known: {error}"))?;
     }
-    Ok(())
+    rejoin(&world, leader).await
 }
 
 /// Only one follower cannot reach the leader. The third node forwards its requests.
@@ -58,7 +64,7 @@ pub(crate) async fn partial_partition(world: Arc<World>, steps: Steps) -> Result
     let count = get(&client).await.map_err(|error| format!("a read is not forwarded: {error}"))?;
     let (transport, _) = connect(&[address(third)])?;
     match (count, find_leader(&transport).await?) {
-        (1, now) if now == leader => Ok(()),
+        (1, now) if now == leader => rejoin(&world, follower).await,
         (_, now) => Err(format!("read {count} items; the leader was {leader}, and is {now}")),
     }
 }
@@ -72,16 +78,36 @@ fn followers_of(leader: u8) -> [u8; 2] {
 async fn prepare(steps: Steps) -> Result<(u8, [Client; 2]), String> {
     steps.lock().push_back(Step::Lose(NODE_OF_OTHER_REGION));
     let leader = create_table().await?;
-    let clients = followers_of(leader).map(|node| {
-        let transport = GrpcTransport::builder().endpoint(address(node)).direct(false).build();
-        let client = Client::builder(transport.expect("an endpoint"));
-        client.retry(RetryPolicy::never()).timeout(CALL_TIMEOUT).build()
-    });
+    let clients = followers_of(leader).map(client_of);
     for client in &clients {
         let write = || async move { put(client).await.map_err(|error| error.to_string()) };
         within("a follower serves", write).await?;
     }
-    Ok((leader, clients))
+    match find_leader(&connect(&[address(leader)])?.0).await? {
+        now if now == leader => Ok((leader, clients)),
+        now => Err(format!("the leadership has moved from {leader} to {now} without a fault")),
+    }
+}
+
+fn client_of(node: u8) -> Client {
+    let transport = GrpcTransport::builder().endpoint(address(node)).direct(false).build();
+    let client = Client::builder(transport.expect("an endpoint"));
+    client.retry(RetryPolicy::never()).timeout(CALL_TIMEOUT).build()
+}
+
+/// Repairs the links of a node, which must then receive a write that it has missed.
+async fn rejoin(world: &World, node: u8) -> Result<(), String> {
+    let text = |error: stator::Error| error.to_string();
+    let (writer, reader) = (&client_of(followers_of(node)[0]), &client_of(node));
+    let write = || writer.put_item().table_name(TABLE).item("id", "missed").send();
+    within("a write succeeds", || async { write().await.map(drop).map_err(text) }).await?;
+    world.network.cut_off(node, 1..=NODES, false);
+    within("the node catches up", || async {
+        let read = reader.get_item().table_name(TABLE).key("id", "missed").consistent_read(false);
+        let item = read.send().await.map_err(text)?.item;
+        item.map(drop).ok_or_else(|| "the item is missing".to_owned())
+    })
+    .await
 }
 
 async fn put(client: &Client) -> Result<(), stator::Error> {

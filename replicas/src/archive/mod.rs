@@ -2,7 +2,7 @@
 //! restored from it. `docs/decisions/022-backups.md` says why it is safe.
 //!
 //! - `upload`: closes times, and sends the changes and bases. `reading`: reads them from the engine.
-//! - `upload::handover`: passes a history from a split parent to its children.
+//! - `upload::splits`: passes a history from a split parent to its children.
 //! - `restore`: writes the items of a manifest through the log.
 //! - `observation`: the pending work, for the account.
 //!

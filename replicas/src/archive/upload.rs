@@ -8,7 +8,7 @@
 //! - Rates and thresholds count bytes before compression, because the work of an upload and of a
 //!   restore depends on those.
 
-mod handover;
+mod splits;
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use stator_storage::pacer::Pacer;
 use stator_storage::partition::archive::{Archive, Backlog, Start};
 use stator_storage::partition::{ArchiveStep, ChangeLog, Closed, PartitionOutcome, PartitionSpec};
 
-use self::handover::ParentProgress;
+use self::splits::ParentProgress;
 use super::reading::{self, NextChanges};
 use super::{ArchiveEvent, BASE_WORKER, Failure, Leader, PAUSE_MIN, POLL_INTERVAL};
 use crate::bulk;

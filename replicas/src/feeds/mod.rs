@@ -2,7 +2,7 @@
 //! leader in the same way, a little later than the write.
 //!
 //! - `sending`: sends the existing items, and then each change.
-//! - `handover`: lets the receivers catch up before a split.
+//! - `splits`: lets the receivers catch up before a split.
 //! - `observation`: lists the feeds that have changes to send.
 //! - `initial_sync`: checks whether a new region has all existing items.
 //! - [`FeedProgress`]: the replication progress of each receiver. [`FeedSignals`]: wakes feeds, and
@@ -11,12 +11,12 @@
 //! `storage::partition` decides what is sent ([`feed`](stator_storage::partition::feed)) and how it
 //! is merged ([`Merge`]).
 
-mod handover;
 mod initial_sync;
 mod observation;
 mod progress;
 mod sending;
 mod signals;
+mod splits;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -25,12 +25,12 @@ use futures::future::BoxFuture;
 use stator_model::Result;
 use stator_storage::partition::{Delivery, Follower, Merge, Merged, PartitionSpec};
 
-pub(crate) use self::handover::Handover;
 pub use self::initial_sync::is_seeded;
 pub(crate) use self::initial_sync::is_whole;
 pub use self::progress::{FeedProgress, Receiver, ReplicationState};
 pub(crate) use self::sending::FeedDuty;
 pub use self::signals::FeedSignals;
+pub(crate) use self::splits::Handover;
 use crate::Replica;
 
 /// A partition of a global index or of another region, to which a feed sends writes.

@@ -19,7 +19,6 @@
 //!   could break its promises (R8).
 
 mod create;
-mod division;
 pub mod lost_quorum;
 pub mod lost_writes;
 mod members;
@@ -37,13 +36,13 @@ use stator_storage::partition::{KnownItems, PartitionSpec};
 use tokio::sync::Mutex;
 
 pub use self::create::{NewReplica, create, first_mark};
-#[doc(hidden)]
-pub use self::division::Inheritance;
 pub use self::members::MemberChange;
 #[doc(hidden)]
 pub use self::outdated::TableIds;
 use self::rebuild::Rebuild;
 pub use self::removal::ReplicaName;
+#[doc(hidden)]
+pub use self::split::division::Inheritance;
 pub use self::start::group_spec;
 use crate::applier::is_engine_failure;
 use crate::supervisor::Rechecks;

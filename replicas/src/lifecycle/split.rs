@@ -4,6 +4,8 @@
 //! a table before it starts or creates a child: on the applier's thread, it reads the records and
 //! flushes the engine. Hashes that are released in these records stay released.
 
+pub(super) mod division;
+
 use std::collections::BTreeSet;
 
 use stator_consensus::GroupId;

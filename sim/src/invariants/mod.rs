@@ -19,11 +19,11 @@ pub(crate) mod expiry;
 pub(crate) mod indexes;
 pub(crate) mod leaders;
 pub(crate) mod leases;
-pub(crate) mod lineage;
 pub(crate) mod matching;
 mod placement;
 pub(crate) mod regions;
 pub(crate) mod replicas;
+pub(crate) mod splits;
 pub(crate) mod stamps;
 pub(crate) mod tables;
 pub(crate) mod transactions;
@@ -61,7 +61,7 @@ pub(crate) struct Invariants {
     pub(crate) replicas: replicas::Replicas,
     pub(crate) acknowledged: acknowledged::Acknowledged,
     pub(crate) eventual_reads: eventual_reads::EventualReads,
-    pub(crate) splits: lineage::Splits,
+    pub(crate) splits: splits::Splits,
     pub(crate) stamps: stamps::Stamps,
     pub(crate) tables: tables::Tables,
     pub(crate) changes: changes::Changes,

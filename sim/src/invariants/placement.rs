@@ -5,7 +5,7 @@
 //! - None adds a voter or a learner on a node that its table may not use.
 //! - At the end of a run, no replica is on such a node, and first ranks are in the preferred zone.
 //!
-//! `lineage` checks that the children of a split have their parent's members.
+//! `splits` checks that the children of a split have their parent's members.
 
 use stator_consensus::{Configuration, GroupId, Member, Role};
 

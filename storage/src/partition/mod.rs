@@ -56,7 +56,10 @@ pub use changes::{change, change_log, stream};
 pub use feeds::{feed, regions, source, tombstone};
 pub use replica::{archive, generation, lifecycle, record, settings, spec};
 #[doc(hidden)]
-pub use replica::{division, handover, lineage, split, trigger};
+pub use replica::{
+    split::{self, division, handover, lineage},
+    trigger,
+};
 pub use snapshots::{install, snapshot};
 #[doc(hidden)]
 pub use write_path::split_entry;

@@ -5,11 +5,11 @@
 //! begin and end. Only leaders answer, so that a reader never waits for a replica that lags.
 //!
 //! A leader reads only its own change log. The node that receives the request connects the shards
-//! of parents and children (`lineage`).
+//! of parents and children (`splits`).
 
-mod lineage;
 mod listing;
 mod source;
+mod splits;
 mod watch;
 
 use std::str::FromStr;
@@ -34,8 +34,8 @@ use stator_storage::item::Region;
 use stator_storage::partition::read::ReadError;
 use stator_storage::partition::{ChangePosition, PartitionSpec, StreamShard};
 
-use self::lineage::END;
 pub(super) use self::source::{ShardRead, StreamSource};
+use self::splits::END;
 use crate::catalog::state::Catalog;
 use crate::catalog::table::Table;
 use crate::clock::Clock;

@@ -6,6 +6,10 @@
 //!         · last change 8 · count of streams 2, each 8 · the children's first configuration, with the entry's index
 //! ```
 
+pub mod division;
+pub mod handover;
+pub mod lineage;
+
 use std::fmt;
 
 use bytes::{BufMut, Bytes};

@@ -14,7 +14,7 @@ use stator_model::limits::LIST_TABLES_MAX;
 use stator_model::stream::{ChildShards, SequenceNumber, ShardId, StreamArn};
 use stator_model::{Error, Result};
 
-use super::lineage::{END, OLDEST, after_split, parent_in};
+use super::splits::{END, OLDEST, after_split, parent_in};
 use super::{Streams, no_stream};
 use crate::context::CallContext;
 use crate::errors::unavailable;

@@ -7,7 +7,7 @@
 
 use bytes::{BufMut, Bytes};
 
-use super::split::{ANCESTORS_MAX, Split};
+use super::{ANCESTORS_MAX, Split};
 use crate::engine::Reader;
 use crate::error::Result;
 use crate::key::EngineKey;

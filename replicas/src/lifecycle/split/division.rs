@@ -12,8 +12,8 @@ use stator_storage::partition::spec::ReplicaRecord;
 use stator_storage::partition::split::Split;
 use stator_storage::partition::{AppliedRecord, PartitionSpec, TableSettings};
 
-use super::Lifecycle;
-use super::lost_quorum::{INDEX_STEP, apply_log_while, index_after_loss, restored_mark};
+use crate::lifecycle::Lifecycle;
+use crate::lifecycle::lost_quorum::{INDEX_STEP, apply_log_while, index_after_loss, restored_mark};
 use crate::{Replica, Resources};
 
 /// What a restored replica must know about its table's splits.
@@ -68,7 +68,7 @@ impl Lifecycle {
 
     /// Divides a replica that lacks the split entry at `index`. It and its heirs become the only
     /// members of their groups. The caller holds the `change_lock`.
-    pub(super) async fn divide(
+    pub(in crate::lifecycle) async fn divide(
         &self,
         replica: &Replica,
         index: u64,

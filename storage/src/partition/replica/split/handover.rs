@@ -5,12 +5,12 @@
 //!   parent's last closed time instead of a checksum.
 //! - An *ended* parent has a mark behind all entries, so its change log can be trimmed.
 
-use super::archive::{Archive, Backlog, Mark};
 use super::lineage::Lineage;
 use crate::engine::Reader;
 use crate::error::Result;
 use crate::item::WALL_SHIFT;
 use crate::machine::GroupId;
+use crate::partition::archive::{Archive, Backlog, Mark};
 use crate::partition::transactions::records::{Record as _, Summary};
 use crate::partition::{ChangeLog, change_log};
 

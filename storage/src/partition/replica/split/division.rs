@@ -6,19 +6,19 @@
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-use super::lifecycle::{own_hashes, stage_deletes};
 use super::lineage::Lineage;
-use super::record::{AppliedRecord, Counters};
-use super::settings::{self, Settings, TableSettings};
-use super::spec::{PartitionSpec, ReplicaRecord, put_spec};
-use super::split::{ANCESTORS_MAX, Split};
+use super::{ANCESTORS_MAX, Split};
 use crate::engine::{Batch, Direction, Engine, Reader};
 use crate::error::{Error, Result};
 use crate::item::{StoredItem, WALL_SHIFT};
 use crate::key::{hex, partition_ranges};
 use crate::machine::AppliedMark;
 use crate::partition::change_log::{self, ChangeLog};
+use crate::partition::lifecycle::{own_hashes, stage_deletes};
+use crate::partition::record::{AppliedRecord, Counters};
+use crate::partition::settings::{self, Settings, TableSettings};
 use crate::partition::source;
+use crate::partition::spec::{PartitionSpec, ReplicaRecord, put_spec};
 use crate::partition::transactions::records::{Record as _, Summary};
 
 const DELETED_KEYS_MAX: usize = 4096;
