@@ -53,6 +53,9 @@ async fn fill(cluster: &Cluster, bytes: usize) {
         put(&node, SHORT, &n.to_string(), &format!("short {n}")).await;
     }
     let before = metric(&cluster.node(2), "raft_truncations_total");
+    for n in 0..cluster.config(2).timing.truncate_entries {
+        put(&node, LONG, "0", &n.to_string()).await;
+    }
     let noise = stator_test_support::noise(bytes);
     for round in 0..4 {
         for n in 0..25 {
@@ -338,6 +341,8 @@ impl SnapshotHold {
     async fn start_rebuild(&self) -> Cluster {
         let mut cluster = Cluster::start(3, |config| {
             slow_snapshots(config);
+            // The catalog's log stays complete, so the node finds its replicas without a snapshot.
+            config.timing.truncate_entries = 128;
             config.faults = Some(self.file());
         })
         .await;
