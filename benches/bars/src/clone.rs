@@ -132,9 +132,10 @@ impl TerminalCommand {
             match output.recv_timeout(patience).as_deref() {
                 Ok(line) if line.starts_with("Stop the cluster with Ctrl-C") => return endpoints,
                 // `node 1: http://127.0.0.1:7400 (process 4711)`
-                Ok(line) => endpoints.extend(
+                Ok(line) if line.starts_with("node ") => endpoints.extend(
                     line.split(' ').find(|word| word.starts_with("http://")).map(str::to_owned),
                 ),
+                Ok(_) => {}
                 Err(RecvTimeoutError::Timeout) => panic!("it was not ready within {patience:?}"),
                 Err(RecvTimeoutError::Disconnected) => panic!("it ended before it was ready"),
             }
