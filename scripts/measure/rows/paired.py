@@ -67,6 +67,9 @@ def two_builds(deployment: Deployment, lab: Lab, _rows: set[str], folder: Path) 
             for build, program in alternate([(OLD, lab.old), (NEW, lab.program)], number):
                 benches[build] = stack.enter_context(deployment(program, Path(data, build)))
                 benches[build].fill(lab.records)
+                # The other workloads may have tables of their own, as the queries of `e` do.
+                for workload in sorted(set(lab.workloads) - {"get", "put"}):
+                    benches[build].fill(lab.records, workload)
             wait_until_idle()
             of_round = replace(lab, rounds=lab.turns)
             for workload in lab.workloads:
