@@ -20,6 +20,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use stator_test_support::faults::FaultFile;
 use stator_test_support::process::{PATIENCE, http_get, program, signal};
 use stator_test_support::relay::{Relay, Way};
 use stator_test_support::small_disk::SmallDisk;
@@ -380,8 +381,6 @@ impl Cluster {
         let text = format!(
             "sync_delay_ms = {sync_delay_ms}\ndisk_full = {disk_full}\nwall_clock_offset_ms = {wall_clock_offset_ms}\n"
         );
-        // Replace the file atomically, because the node may read it at any time.
-        let (file, new) = (self.file(node, ".toml"), self.file(node, ".toml.new"));
-        fs::write(&new, text).and_then(|()| fs::rename(new, file)).expect("written");
+        FaultFile::write(self.file(node, ".toml"), &text);
     }
 }

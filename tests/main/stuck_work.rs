@@ -2,11 +2,11 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use serde_json::{Value, json};
 use stator::{AttributeValue, Client};
 use stator_test_support::cluster::cluster;
+use stator_test_support::faults::FaultFile;
 use stator_test_support::process::{Database, Running, directory, eventually, serve, texts};
 use tempfile::TempDir;
 
@@ -14,27 +14,28 @@ use crate::console::Port;
 use crate::logs::three_nodes;
 use crate::triggers::Endpoint;
 
-/// The faults of all nodes of a test. Each minute of patience lasts a second.
-struct Faults(TempDir);
+/// Each minute of patience lasts a second.
+const SHORT_PATIENCE: &str = "patience_divisor = 60";
+
+/// The faults of all nodes of a test.
+struct Faults {
+    file: FaultFile,
+    dir: TempDir,
+}
 
 impl Faults {
     fn new() -> Self {
-        let faults = Self(directory());
-        faults.stop("");
-        faults
+        let dir = directory();
+        Self { file: FaultFile::in_dir(dir.path(), SHORT_PATIENCE), dir }
     }
 
     fn dir(&self) -> &Path {
-        self.0.path()
-    }
-
-    fn add_to(&self, command: &mut Command) {
-        command.env("STATOR_FAULTS", self.dir().join("faults.toml"));
+        self.dir.path()
     }
 
     fn serve(&self, flags: &[&str]) -> (Running, Database) {
         let mut command = serve(self.dir(), "data");
-        self.add_to(command.args(flags));
+        self.file.add_to(command.args(flags));
         let node = Running::start(command);
         let database = node.database();
         run(&database, "table create music --key id:S --partitions 1 --wait");
@@ -48,9 +49,7 @@ impl Faults {
 
     /// Replaces all faults with this one.
     fn set(&self, fault: &str) {
-        let (file, new) = (self.dir().join("faults.toml"), self.dir().join("faults.new"));
-        let text = format!("patience_divisor = 60\n{fault}");
-        fs::write(&new, text).and_then(|()| fs::rename(new, file)).expect("written");
+        self.file.set(&format!("{SHORT_PATIENCE}\n{fault}"));
     }
 
     /// Stops a task, and repeats `cause` until the check names the work. Then the work must recover.
@@ -223,7 +222,7 @@ fn stopped_uploads_restores_and_exports_are_named() {
 async fn a_stopped_trigger_is_named() {
     let (faults, endpoint) = (Faults::new(), Endpoint::start().await);
     let (url, mut command) = (&endpoint.url, serve(faults.dir(), "data"));
-    faults.add_to(command.args(["--trigger-hosts=127.0.0.1", "--kinesis-endpoint", url]));
+    faults.file.add_to(command.args(["--trigger-hosts=127.0.0.1", "--kinesis-endpoint", url]));
     command.env("AWS_ACCESS_KEY_ID", "any").env("AWS_SECRET_ACCESS_KEY", "any");
     command.env("AWS_EC2_METADATA_DISABLED", "true").env_remove("AWS_SESSION_TOKEN");
     let node = Running::start(command);
@@ -308,7 +307,7 @@ async fn an_abandoned_batch_and_an_ended_trigger_are_alarms_until_they_are_resol
 fn a_stopped_feed_to_a_region_is_named() {
     let faults = Faults::new();
     let mut command = cluster(faults.dir(), &["--base-port=0", "--nodes=1", "--regions=eu,us"]);
-    faults.add_to(&mut command);
+    faults.file.add_to(&mut command);
     let running = Running::start(command);
     let eu = Database::at(texts(&running.ready["regions"][0]["endpoints"]).join(","));
     run(&eu, "table create music --key id:S --partitions 1 --wait");
@@ -334,7 +333,7 @@ fn a_stopped_snapshot_and_a_stopped_move_are_named() {
 #[test]
 fn a_new_leader_continues_the_stall() {
     let faults = Faults::new();
-    let (mut nodes, database) = three_nodes(faults.dir(), |_, command| faults.add_to(command));
+    let (mut nodes, database) = three_nodes(faults.dir(), |_, command| faults.file.add_to(command));
     run(
         &database,
         "table create music --key id:S --partitions 1 --global-index by-year=year:N --wait",

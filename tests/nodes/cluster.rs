@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use object_store::ObjectStore;
+use stator::GrpcTransport;
 use stator_server::config::{ByteSize, ExtraSettings, NodeConfig};
 
 use crate::coverage::Coverage;
@@ -30,6 +31,11 @@ pub(crate) const CLIENTS: u8 = 100;
 
 pub(crate) fn address(node: u8) -> String {
     format!("10.0.0.{node}:7400")
+}
+
+/// A transport that sends all requests to this node, also if another one leads.
+pub(crate) fn transport_to(node: u8) -> GrpcTransport {
+    GrpcTransport::builder().endpoint(address(node)).direct(false).build().expect("an endpoint")
 }
 
 /// Gets the host, the settings and the storage of each node before its first start.

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator::{Client, GrpcTransport, RetryPolicy};
+use stator::{Client, RetryPolicy};
 use stator_model::ErrorKind;
 use stator_model::error::Applied;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{NODE_OF_OTHER_REGION, NODES, address};
+use crate::cluster::{NODE_OF_OTHER_REGION, NODES, transport_to};
 use crate::machine::World;
 use crate::mutations::{TABLE, create_table};
 use crate::scenario::{self, Step, Steps};
@@ -29,8 +29,7 @@ async fn operate(world: Arc<World>, steps: Steps) -> Result<(), String> {
     let text = |error: stator::Error| error.to_string();
     steps.lock().push_back(Step::Lose(NODE_OF_OTHER_REGION));
     let follower = create_table().await? % NODES + 1;
-    let transport = GrpcTransport::builder().endpoint(address(follower)).direct(false).build();
-    let transport = transport.map_err(|error| error.to_string())?;
+    let transport = transport_to(follower);
     let patient = Client::builder(transport.clone()).timeout(Duration::from_secs(30)).build();
     let once = Client::builder(transport).retry(RetryPolicy::never()).timeout(CALL_TIMEOUT).build();
     let isolate = |is_cut| world.network.cut_off(follower, 1..=NODES, is_cut);

@@ -14,7 +14,7 @@ use stator::{Client, GrpcTransport, KeyType};
 use stator_server::{PlantedBug, plant};
 use tokio::time::sleep;
 
-use crate::cluster::{NODES, address};
+use crate::cluster::{NODES, address, transport_to};
 use crate::machine::World;
 use crate::round::{connect, within};
 use crate::scenario;
@@ -66,10 +66,7 @@ async fn increment(bug: PlantedBug, world: &World) -> Result<Increment, String> 
     let text = |error: stator::Error| error.to_string();
     let leader = create_table().await?;
     let (follower, third) = (leader % NODES + 1, (leader + 1) % NODES + 1);
-    let transport = GrpcTransport::builder().endpoint(address(follower)).direct(false).build();
-    let client = Client::builder(transport.map_err(|error| error.to_string())?)
-        .timeout(Duration::from_secs(10))
-        .build();
+    let client = Client::builder(transport_to(follower)).timeout(Duration::from_secs(10)).build();
     let add = |id: &'static str| {
         let update = client.update_item().table_name(TABLE).key("id", id);
         update.update_expression("ADD n :one").expression_attribute_values(":one", 1).send()

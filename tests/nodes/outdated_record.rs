@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator::{Client, GrpcTransport, RetryPolicy};
+use stator::{Client, RetryPolicy};
 use stator_model::ErrorKind;
 use stator_model::stream::ShardId;
 use tokio::time::sleep;
 
-use crate::cluster::{NODE_OF_OTHER_REGION, NODES, address};
+use crate::cluster::{NODE_OF_OTHER_REGION, NODES, transport_to};
 use crate::machine::World;
 use crate::scenario::{self, Step, Steps};
 
@@ -24,9 +24,7 @@ pub(crate) fn run() -> bool {
 async fn operate(world: Arc<World>, steps: Steps) -> Result<(), String> {
     let text = |error: stator::Error| error.to_string();
     steps.lock().push_back(Step::Lose(NODE_OF_OTHER_REGION));
-    let transport = GrpcTransport::builder().endpoint(address(1)).direct(false).build();
-    let transport = transport.map_err(|error| error.to_string())?;
-    let client = Client::builder(transport).retry(RetryPolicy::never()).build();
+    let client = Client::builder(transport_to(1)).retry(RetryPolicy::never()).build();
     scenario::create_with_stream(&client, TABLE).await?;
     let mut streams = client.list_streams().table_name(TABLE).send().await.map_err(text)?.streams;
     let arn = streams.pop().ok_or("the table has no stream")?.stream_arn;

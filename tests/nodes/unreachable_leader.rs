@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use futures::future::{join_all, try_join_all};
-use stator::{AttributeValue, Client, GrpcTransport, Item, RetryPolicy};
+use stator::{AttributeValue, Client, Item, RetryPolicy};
 use stator_model::ErrorKind;
 use stator_model::error::Applied;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{NODE_OF_OTHER_REGION, NODES, address};
+use crate::cluster::{NODE_OF_OTHER_REGION, NODES, address, transport_to};
 use crate::isolation::{CALL_TIMEOUT, NOTICE_TIME};
 use crate::machine::World;
 use crate::mutations::{TABLE, create_table, find_leader};
@@ -90,8 +90,7 @@ async fn prepare(steps: Steps) -> Result<(u8, [Client; 2]), String> {
 }
 
 fn client_of(node: u8) -> Client {
-    let transport = GrpcTransport::builder().endpoint(address(node)).direct(false).build();
-    let client = Client::builder(transport.expect("an endpoint"));
+    let client = Client::builder(transport_to(node));
     client.retry(RetryPolicy::never()).timeout(CALL_TIMEOUT).build()
 }
 

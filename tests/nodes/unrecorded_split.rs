@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use stator::{Client, GrpcTransport};
+use stator::Client;
 use stator_model::api::Shard;
 use stator_server::{SplitFaults, plant_in_splits};
 use tokio::time::sleep;
 
-use crate::cluster::{JOINING_NODE, NODE_OF_OTHER_REGION, NODES, address};
+use crate::cluster::{JOINING_NODE, NODE_OF_OTHER_REGION, NODES, transport_to};
 use crate::round::within;
 use crate::scenario::{self, Step, Steps};
 
@@ -62,8 +62,7 @@ async fn operate(steps: Steps) -> Result<(), String> {
 
 /// A client that uses only this node.
 pub(crate) fn client_of(node: u8) -> Client {
-    let transport = GrpcTransport::builder().endpoint(address(node)).direct(false).build();
-    Client::builder(transport.expect("an endpoint")).timeout(Duration::from_secs(5)).build()
+    Client::builder(transport_to(node)).timeout(Duration::from_secs(5)).build()
 }
 
 /// Orders the split. Fails until it is in progress.

@@ -1,22 +1,15 @@
 //! Nodes with wrong wall clocks must not delete items too early.
 
-use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use stator::{Client, GrpcTransport, KeyType, Number};
+use stator_test_support::faults::FaultFile;
 use stator_test_support::wait::Wait;
 
 use super::deployments::{self, TIMEOUT};
 use super::items::get;
 
 const HOURS_MS: i64 = 3600 * 1000;
-
-/// Sets how far the wall clock of a node is ahead.
-fn set_clock(dir: &Path, node: usize, ahead_ms: i64) {
-    let (file, new) = (dir.join(node.to_string()), dir.join(format!("{node}.new")));
-    std::fs::write(&new, format!("wall_clock_offset_ms = {ahead_ms}\n")).expect("written");
-    std::fs::rename(new, file).expect("replaced");
-}
 
 fn seconds() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs()
@@ -38,9 +31,9 @@ async fn wait_deleted(client: &Client, id: &str) {
 fn the_wrong_clock_of_a_leader_deletes_nothing() {
     deployments::run(async {
         let dir = tempfile::tempdir().expect("a directory");
-        (0..3).for_each(|node| set_clock(dir.path(), node, 0));
+        let faults = ["0", "1", "2"].map(|node| FaultFile::write(dir.path().join(node), ""));
         let nodes = deployments::start_with("clocks", 3, |node, config| {
-            config.faults = Some(dir.path().join(node.to_string()));
+            config.faults = Some(faults[node].path());
         });
         let nodes = nodes.await;
         let client = nodes.client();
@@ -59,7 +52,7 @@ fn the_wrong_clock_of_a_leader_deletes_nothing() {
             let partition = partitions.iter().find(|partition| partition.table_name == "music");
             let leader = partition.and_then(|it| it.leader_node_id).expect("a leader");
             let number = usize::try_from(leader).expect("a number") - 1;
-            set_clock(dir.path(), number, ahead_ms);
+            faults[number].set(&format!("wall_clock_offset_ms = {ahead_ms}"));
             let wait = Wait::start().every_ms(50);
             loop {
                 let cluster = described().await;
@@ -80,7 +73,7 @@ fn the_wrong_clock_of_a_leader_deletes_nothing() {
             put(&client, "now", seconds()).await;
             wait_deleted(&client, "now").await;
             assert!(get(&client, "music", "in an hour").await.is_some(), "deleted too early");
-            set_clock(dir.path(), number, 0);
+            faults[number].set("");
         }
     });
 }

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use stator_test_support::faults::FaultFile;
 use stator_test_support::process::{Running, directory, eventually, serve};
 
 use super::disaster::run;
@@ -10,22 +11,19 @@ use super::*;
 #[test]
 fn the_status_and_each_restore_warn_of_the_moments_that_a_jump_has_shifted() {
     let dir = directory();
-    let [faults, new] = ["faults.toml", "new.toml"].map(|name| dir.path().join(name));
+    let faults = FaultFile::in_dir(dir.path(), "wall_clock_offset_ms = -1000000");
     let start = |data| {
         let mut command = serve(dir.path(), data);
-        command
-            .args(["--backup-store=store", "--backup-interval=1s"])
-            .env("STATOR_FAULTS", &faults);
+        faults.add_to(command.args(["--backup-store=store", "--backup-interval=1s"]));
         let node = Running::start(command);
         let database = node.database();
         (node, database)
     };
-    fs::write(&faults, "wall_clock_offset_ms = -1000000").expect("written");
     let (node, database) = start("data");
     run(&database, "table create music --key id:N --partitions 1 --wait");
     run(&database, "table update music --recovery 1");
     assert!(!database.run(&["restore", "music", "--as", "before"]).err.contains("shifted"));
-    fs::write(&new, "").and_then(|()| fs::rename(&new, &faults)).expect("replaced");
+    faults.set("");
 
     let is_stored =
         || files(&dir.path().join("store")).iter().any(|it| it.ends_with("clock-jumps.json"));

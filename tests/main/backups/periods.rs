@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use stator_test_support::faults::FaultFile;
 use stator_test_support::process::{Database, Running, directory, eventually, serve};
 
 use super::disaster::run;
@@ -9,11 +10,10 @@ use super::*;
 
 /// Starts the node as after a reboot, so many days from now.
 fn start_after(dir: &Path, days: u64) -> (Running, Database, Client) {
-    let faults = dir.join("faults.toml");
-    fs::write(&faults, format!("wall_clock_offset_ms = {}", days * 86_400_000)).expect("written");
+    let faults = FaultFile::in_dir(dir, &format!("wall_clock_offset_ms = {}", days * 86_400_000));
     drop(fs::remove_file(dir.join("data/clock.toml")));
     let mut command = serve(dir, "data");
-    command.arg("--backup-store=store").env("STATOR_FAULTS", faults);
+    faults.add_to(command.arg("--backup-store=store"));
     let node = Running::start(command);
     let endpoint = node.endpoint();
     let (database, client) = (Database::at(endpoint), Client::connect([endpoint]).expect("a URL"));

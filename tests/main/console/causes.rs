@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use serde_json::json;
+use stator_test_support::faults::FaultFile;
 use stator_test_support::process::directory;
 
 use super::Port;
@@ -11,17 +12,17 @@ use crate::logs::three_nodes;
 #[test]
 fn a_lost_node_a_slow_disk_and_a_hot_key_are_shown_together() {
     let dir = directory();
-    let faults = dir.path().join("faults.toml");
-    std::fs::write(&faults, "").expect("written");
+    let faults = FaultFile::in_dir(dir.path(), "");
     let (mut nodes, _database) = three_nodes(dir.path(), |node, command| {
-        command.envs((node == 2).then_some(("STATOR_FAULTS", &faults)));
+        if node == 2 {
+            faults.add_to(command);
+        }
     });
     let (console, api) = (Port::of(&nodes[0], "admin"), Port::of(&nodes[1], "endpoint"));
     console.wait_for("/", &["3 nodes · 1 table"]);
 
     nodes[2].kill();
-    std::fs::write(dir.path().join("slow.toml"), "sync_delay_ms = 400").expect("written");
-    std::fs::rename(dir.path().join("slow.toml"), &faults).expect("renamed");
+    faults.set("sync_delay_ms = 400");
     let is_done = AtomicBool::new(false);
     std::thread::scope(|threads| {
         let item = json!({"id": {"S": "chart-topper"}});

@@ -15,6 +15,7 @@ use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 use stator::Client;
 use stator_test_support::cluster::Cluster;
+use stator_test_support::faults::FaultFile;
 use tempfile::TempDir;
 
 use super::ports::RecordedPorts;
@@ -54,10 +55,8 @@ pub(super) fn cluster_in_the_past(dir: &Path, file: &str) -> Command {
     let ms = |time: Duration| time.as_millis().cast_signed();
     let written_ms = ms(written.duration_since(UNIX_EPOCH).expect("a time"));
     let offset_ms = written_ms + 120_000 - ms(UNIX_EPOCH.elapsed().expect("a time"));
-    let faults = dir.join("faults.toml");
-    fs::write(&faults, format!("wall_clock_offset_ms = {offset_ms}")).expect("written");
     let mut command = cluster_command(dir, &[]);
-    command.env("STATOR_FAULTS", faults);
+    FaultFile::in_dir(dir, &format!("wall_clock_offset_ms = {offset_ms}")).add_to(&mut command);
     command
 }
 

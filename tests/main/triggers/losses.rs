@@ -1,9 +1,9 @@
 //! The losses of a trigger stay visible until the operator resolves them.
 
-use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use stator_test_support::faults::FaultFile;
 use stator_test_support::process::{Database, Running, directory, eventually, serve};
 
 use super::{Endpoint, orders, put, run};
@@ -92,15 +92,10 @@ async fn missed_changes_are_reported_until_they_are_dismissed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_expiry_of_its_changes_hides_neither_a_stopped_task_nor_a_failing_receiver() {
     let (endpoint, dir) = (Endpoint::start().await, directory());
-    let (faults, new) = (dir.path().join("faults.toml"), dir.path().join("faults.new"));
-    let stop = |task: &str| {
-        fs::write(&new, format!("stopped_task = '{task}'")).expect("written");
-        fs::rename(&new, &faults).expect("renamed");
-    };
-    stop("");
+    let faults = FaultFile::in_dir(dir.path(), "");
     let mut command = serve(dir.path(), "data");
     command.args(["--trigger-hosts=loopback", "--stream-retention=1s"]);
-    command.env("STATOR_FAULTS", &faults);
+    faults.add_to(&mut command);
     let server = Running::start(command);
     let database = server.database();
     let show = || run(&database, "trigger show orders ship -o json").json();
@@ -108,7 +103,7 @@ async fn the_expiry_of_its_changes_hides_neither_a_stopped_task_nor_a_failing_re
     run(&database, &format!("trigger create orders ship --url {}/picky", endpoint.url)).ok();
     await_health(&database, (false, 0, false));
 
-    stop("trigger");
+    faults.set("stopped_task = 'trigger'");
     assert!(eventually(|| server.has_printed("changed the injected faults")));
     put(&database, "a");
     // The lag is unknown when no change remains.
@@ -117,7 +112,7 @@ async fn the_expiry_of_its_changes_hides_neither_a_stopped_task_nor_a_failing_re
         let checked = run(&database, "status --check");
         checked.code == Some(5) && checked.out.contains("ship of orders has lost changes: they")
     }));
-    stop("");
+    faults.set("");
     await_health(&database, (false, 0, true));
 
     let has_error = |shown: &Value| shown["last_error"].to_string().contains("500");

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use self::application::{Application, INDEX, MUSIC, PARTITIONS};
 use self::topology::{CELL, HOSTS, LABELLED_HOSTS, REPLACE_AFTER, Topology, distant_links};
 use crate::ROUND_MS;
-use crate::cluster::{NODE_OF_OTHER_REGION, Prepare, address};
+use crate::cluster::{NODE_OF_OTHER_REGION, Prepare, transport_to};
 use crate::machine::World;
 use crate::round::{count_copies, within};
 use crate::routes::alive;
@@ -61,8 +61,7 @@ async fn operate(
 ) -> Result<(), String> {
     let (round_trip_ms, failover_s) = if seed.is_multiple_of(2) { (80, 5) } else { (250, 10) };
     distant_links().for_each(|(link, _)| world.network.set_delay(link, round_trip_ms / 2));
-    let transport = GrpcTransport::builder().endpoint(address(ENTRY)).direct(false).build();
-    let transport = transport.map_err(text)?;
+    let transport = transport_to(ENTRY);
     let operator = Operator {
         application: Application::new(&transport, Duration::from_millis(round_trip_ms)),
         transport,

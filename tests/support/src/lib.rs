@@ -2,6 +2,7 @@
 //!
 //! - [`process`]: runs the program, as a node or as a command.
 //! - [`cluster`]: a cluster of real processes.
+//! - [`faults`]: injects faults into nodes.
 //! - [`wait`]: waits for a condition.
 //! - [`receiver`]: an HTTP endpoint for triggers.
 //! - [`relay`]: a connection between nodes that can be blocked.
@@ -12,6 +13,7 @@
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 pub mod cluster;
+pub mod faults;
 pub mod keys;
 pub mod process;
 pub mod receiver;

@@ -9,6 +9,7 @@ use stator_model::api::GetItem;
 use stator_model::{Answer, AttributeValue, Item};
 use stator_server::Node;
 use stator_server::config::{ByteSize, EngineKind, NodeConfig};
+use stator_test_support::faults::FaultFile;
 use stator_test_support::wait::until;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
@@ -319,22 +320,15 @@ fn slow_snapshots(config: &mut NodeConfig) {
 const LARGE: usize = 200_000;
 
 /// Holds back the snapshots of all nodes, so that a rebuild cannot end before the test allows it.
-struct SnapshotHold(TempDir);
+struct SnapshotHold {
+    faults: FaultFile,
+    _dir: TempDir,
+}
 
 impl SnapshotHold {
     fn new() -> Self {
-        let hold = Self(tempfile::tempdir().expect("a directory"));
-        hold.release();
-        hold
-    }
-
-    fn file(&self) -> PathBuf {
-        self.0.path().join("faults.toml")
-    }
-
-    fn set_faults(&self, text: &str) {
-        let new = self.0.path().join("faults.new");
-        fs::write(&new, text).and_then(|()| fs::rename(&new, self.file())).expect("written");
+        let dir = tempfile::tempdir().expect("a directory");
+        Self { faults: FaultFile::in_dir(dir.path(), ""), _dir: dir }
     }
 
     /// Starts a cluster whose last node waits for the snapshots of its rebuild.
@@ -343,12 +337,12 @@ impl SnapshotHold {
             slow_snapshots(config);
             // The catalog's log stays complete, so the node finds its replicas without a snapshot.
             config.timing.truncate_entries = 128;
-            config.faults = Some(self.file());
+            config.faults = Some(self.faults.path());
         })
         .await;
         fill(&cluster, LARGE).await;
         cluster.wait_equal().await;
-        self.set_faults("stopped_task = 'the sending of snapshots'");
+        self.faults.set("stopped_task = 'the sending of snapshots'");
         // The nodes poll the file. If one is late, its snapshot is still slow.
         sleep(Duration::from_millis(500)).await;
         crash_and_rebuild(&mut cluster).await;
@@ -356,7 +350,7 @@ impl SnapshotHold {
     }
 
     fn release(&self) {
-        self.set_faults("");
+        self.faults.set("");
     }
 }
 
