@@ -80,6 +80,7 @@ fn invalid_items_are_named_or_skipped() {
     let skipped: Vec<Value> = skipped.lines().map(|line| line.parse().expect("JSON")).collect();
     assert!(skipped.iter().map(|it| it["line"].as_u64()).eq((2..=8).map(Some)));
     assert_eq!((&skipped[0]["row"], &skipped[6]["row"]), (&invalid[0].0, &json!("{")));
+    assert_eq!(skipped[1]["row"], json!({ "id": { "S": "a" }, "tag": { "S": "" } }));
     assert!(
         run(database, "load rows in.jsonl --skip-invalid skipped").refused(2).contains("exists")
     );
@@ -101,6 +102,22 @@ fn invalid_items_are_named_or_skipped() {
         let found = run(database, "item put rows --item @large.json").refused(1);
         assert!(found.contains("Item size has exceeded"), "{found}");
     }
+}
+
+#[test]
+fn a_resumed_load_counts_deletions_and_invalid_first_rows_once() {
+    let node = Node::start();
+    let database = &node.database;
+    let delete = |key: Value| json!({ "DeleteRequest": { "Key": key } });
+    let (valid, invalid) = (delete(json!({ "id": "a" })), delete(json!({ "id": 1 })));
+    write(database, "1.jsonl", &format!("{{\"id\":\"a\"}}\n{valid}\n"));
+    write(database, "2.jsonl", &format!("{invalid}\n{valid}\n{{\"id\":\"b\"}}\n"));
+    let load = "load rows 1.jsonl 2.jsonl --key id:S";
+    let found = run(database, load).refused(1);
+    assert!(found.contains("2.jsonl: item 1") && found.contains("type N, not S"), "{found}");
+    let found = notes(database, &format!("{load} --resume --skip-invalid skipped"));
+    assert_eq!(found, "1 invalid item skipped: see skipped\n2 items loaded into rows, 2 deleted\n");
+    assert_eq!(items(database, "rows"), [json!({ "id": { "S": "b" } })]);
 }
 
 #[test]
