@@ -10,7 +10,7 @@
 //! | layer | modules |
 //! |---|---|
 //! | the process | `runtime`, `state`, `traces`, `telemetry`, `metrics`, `faults`, `clock`, `dir`, `config` |
-//! | definitions | `advice`, `errors`, `formats`, `planted`, `text` |
+//! | definitions | `advice`, `errors`, `formats`, `join`, `planted`, `text` |
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 #![cfg_attr(
     not(feature = "server"),
@@ -29,6 +29,7 @@ pub mod faults;
 #[path = "faults/no_faults.rs"]
 pub mod faults;
 pub mod formats;
+pub mod join;
 pub mod metrics;
 pub mod planted;
 pub mod runtime;

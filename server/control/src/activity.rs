@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use stator_catalog::indexes::entries_of;
 use stator_catalog::options::insights;
 use stator_consensus::NodeId;
@@ -22,6 +22,7 @@ use stator_replicas::feeds::Receiver;
 use stator_server_data::activity::history::{History, INTERVAL};
 use stator_server_data::activity::sample::{KeySample, SampledKey};
 use stator_server_data::catalog::state::Catalog;
+use stator_server_data::join::join_all;
 use stator_server_data::metrics::resident_bytes;
 use stator_server_data::runtime::run_on_storage;
 use tokio::time::MissedTickBehavior;

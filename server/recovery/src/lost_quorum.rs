@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
 use stator_catalog::rules::Rule;
@@ -29,6 +29,7 @@ use stator_server_data::dir::MEMBER_CHANGES_FORMAT;
 use stator_server_data::dir::members::KnownNode;
 use stator_server_data::errors::unavailable;
 use stator_server_data::formats::WITH_MEMBER_CHANGES;
+use stator_server_data::join::join_all;
 use stator_server_data::peers::CallFailure;
 use stator_server_data::wire::{from_configurations, to_replica_spec, to_table_settings};
 use stator_storage::partition::TableSettings;

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join, join_all};
+use futures::future::{BoxFuture, join};
 use stator_catalog::records::TableRecord;
 use stator_consensus::{GroupId, NodeId};
 use stator_replicas::runtime::until;
 use stator_server_data::catalog::table::Table;
+use stator_server_data::join::join_all;
 use stator_server_data::runtime::run_on_storage;
 use stator_storage::partition::Settings;
 use tokio::time::{sleep, timeout};

@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use stator_catalog::mirror::TableMirror;
 use stator_catalog::reconcile::{Cluster, Records, reconcile};
 use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
@@ -27,6 +26,7 @@ use stator_replicas::runtime::until;
 use stator_server_data::catalog::state::Catalog;
 use stator_server_data::config::NodeConfig;
 use stator_server_data::formats::{WITH_CLOSED_TABLES, WITH_SPLITS, WITH_TRANSACTIONS};
+use stator_server_data::join::join_all;
 use stator_server_data::peers::Peers;
 use stator_server_data::serve::Service;
 use tokio::time::{Instant, timeout};

@@ -8,11 +8,12 @@
 //! record has their checksum.
 
 use bytes::Bytes;
-use futures::future::{join_all, try_join_all};
+use futures::future::try_join_all;
 use stator_backup::Part;
 use stator_files::parquet::{RestCounts, Schema, Survey, Writer};
 use stator_model::Error;
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
+use stator_server_data::join::join_all;
 use stator_server_data::planted::{PlantedJobBug, planted_in_jobs};
 
 use super::ranges::{Portion, RangeReader, Row, RowSink, divide};

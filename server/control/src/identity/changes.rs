@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use stator_catalog::nodes::NodeState;
 use stator_catalog::regions::RegionRecord;
 use stator_catalog::security::AccessChange;
@@ -13,6 +13,7 @@ use stator_proto::peer::v1::RefreshAccessRequest;
 use stator_proto::v1::{self, AdoptionResponse, NodeSecurity};
 use stator_server_data::context::CallContext;
 use stator_server_data::errors::unavailable;
+use stator_server_data::join::join_all;
 
 use super::AccessControl;
 use crate::membership::operations::in_use;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use stator_consensus::NodeId;
 use stator_server_data::clock::Clock;
 use stator_server_data::clock::cluster::ClockReport;
 use stator_server_data::clock::steady::Steady;
+use stator_server_data::join::join_all;
 use stator_server_data::runtime::run_blocking;
 
 use super::Membership;

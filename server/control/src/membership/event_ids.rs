@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
 use stator_catalog::records::number;
 use stator_consensus::NodeId;
 use stator_model::api::UpdateItem;
 use stator_model::{AttributeValue, Item};
 use stator_replicas::stream_record::EventIds;
 use stator_server_data::formats::WITH_UNIQUE_EVENT_IDS;
+use stator_server_data::join::join_all;
 
 use super::Membership;
 

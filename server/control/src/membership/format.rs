@@ -23,7 +23,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use stator_catalog::records::{CATALOG_GROUP, record_key};
 use stator_catalog::requests::{held, raise_format, write_format};
 use stator_catalog::security::AccessSettings;
@@ -35,6 +34,7 @@ use stator_server_data::dir;
 use stator_server_data::formats::{
     FIRST, WITH_CHECKED_BACKUPS, WITH_TRANSACTIONS, WITH_WORK_REPORTS,
 };
+use stator_server_data::join::join_all;
 
 use super::{Membership, event_ids};
 

@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
 use stator_catalog::records::{PartitionRecord, TableRecord};
 use stator_consensus::{Member, NodeId};
 use stator_proto::peer::v1::{GroupStatus, ReplicaRole};
+use stator_server_data::join::join_all;
 
 use super::Membership;
 

@@ -9,13 +9,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join, join_all};
+use futures::future::{BoxFuture, join};
 use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::{Configuration, NodeId};
 use stator_model::sync::Mutex;
 use stator_proto::peer::v1 as wire;
 use stator_server_data::config::is_address;
 use stator_server_data::dir::members::{KnownNode, StoredMembers};
+use stator_server_data::join::join_all;
 use stator_server_data::runtime::run_on_storage;
 
 use super::addresses::Misses;

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use stator_catalog::client::CatalogTransport as _;
 use stator_catalog::regions::RegionRecord;
 use stator_catalog::requests::{self, held};
 use stator_model::Result;
 use stator_proto::v1;
+use stator_server_data::join::join_all;
 
 use super::Regions;
 use super::links::RemoteNode;

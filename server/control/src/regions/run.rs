@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use stator_catalog::records::TableRecord;
 use stator_catalog::regions::{RegionRecord, RegionsRecord, ReplicaRecord};
 use stator_model::schema::{ReplicaStatus, TableStatus};
 use stator_model::{Error, Result};
 use stator_proto::v1;
+use stator_server_data::join::join_all;
 use stator_server_data::wire::{replicas_from_wire, replicas_to_wire};
 use tokio::time::Instant;
 

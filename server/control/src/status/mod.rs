@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use stator_catalog::moves::Reporter;
 use stator_catalog::records::{CATALOG_GROUP, TableRecord};
 use stator_consensus::{Configuration, GroupId, NodeId};
@@ -40,6 +40,7 @@ use stator_replicas::{Replica, Resources};
 use stator_server_data::disk_pace::DiskPace;
 use stator_server_data::events::Events;
 use stator_server_data::identity::Security;
+use stator_server_data::join::join_all;
 use stator_server_data::liveness::NodeLiveness;
 use stator_server_data::metrics::Metrics;
 use stator_server_data::peers::{CallFailure, Peers};

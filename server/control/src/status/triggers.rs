@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use stator_catalog::records::TableRecord;
 use stator_catalog::triggers::TriggerRecord;
 use stator_model::api::TRIGGER_FAILURES_TABLE;
@@ -13,6 +13,7 @@ use stator_proto::v1::TriggerHealth;
 use stator_replicas::triggers::TriggerStatus;
 use stator_server_data::advice::{TRIGGER_LAG_MS, trigger_problems};
 use stator_server_data::context::CallContext;
+use stator_server_data::join::join_all;
 use stator_server_data::serve::Service;
 use stator_storage::partition::Settings;
 

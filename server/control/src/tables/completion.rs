@@ -11,13 +11,14 @@
 use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use stator_catalog::records::TableRecord;
 use stator_model::schema::{IndexStatus, TableStatus};
 use stator_model::sync::Mutex;
 use stator_model::{ErrorKind, Result};
 use stator_proto::peer::v1 as wire;
 use stator_server_data::context::CallContext;
+use stator_server_data::join::join_all;
 
 use super::TableOperations;
 

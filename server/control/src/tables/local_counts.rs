@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use stator_model::api::Scan;
 use stator_model::limits::PAGE_BYTES_MAX;
 use stator_model::schema::TableDescription;
+use stator_server_data::join::join_all;
 use stator_server_data::serve::Service;
 
 use super::TableOperations;

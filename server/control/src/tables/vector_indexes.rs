@@ -1,6 +1,6 @@
 //! The operations that define and describe vector indexes. The job of global indexes builds them.
 
-use futures::future::{BoxFuture, join, join_all};
+use futures::future::{BoxFuture, join};
 use stator_catalog::index_updates::{check_billing, update_vector};
 use stator_catalog::indexes::entries_of;
 use stator_catalog::options::{OptionsChange, TableOptions};
@@ -13,6 +13,7 @@ use stator_model::api::{
 };
 use stator_model::schema::IndexStatus;
 use stator_server_data::context::CallContext;
+use stator_server_data::join::join_all;
 
 use super::operations::TableAnswer;
 use super::{COUNT_TIMEOUT, TableOperations, check_updatable};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::{join, join_all};
+use futures::future::join;
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
 use stator_catalog::triggers::TriggerRecord;
@@ -13,6 +13,7 @@ use stator_model::api::{
 };
 use stator_model::{Error, Result};
 use stator_server_data::context::CallContext;
+use stator_server_data::join::join_all;
 use stator_triggers::{AcceptedRecords, Filter};
 
 use super::failures::StoredFailures;

@@ -22,10 +22,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use stator_consensus::{Event, NodeId, ReplicaId, Role};
 use stator_proto::peer::v1::{GroupStatus, ReplicaRole};
 use stator_replicas::Replica;
+use stator_server_data::join::join_all;
 
 use crate::status::StatusReader;
 

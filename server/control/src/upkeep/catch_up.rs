@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join, join_all};
+use futures::future::join;
 use stator_consensus::{GroupId, NodeId};
 use stator_replicas::Replica;
+use stator_server_data::join::join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::membership::Membership;

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use stator_server_data::join::join_all;
 
 use crate::status::StatusReader;
 

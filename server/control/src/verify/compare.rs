@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use stator_consensus::{GroupId, Member, NodeId, ReplicaId};
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::peer::v1 as wire;
@@ -12,6 +12,7 @@ use stator_replicas::Replica;
 use stator_replicas::comparison::masked;
 use stator_server_data::context::CallContext;
 use stator_server_data::errors::unavailable;
+use stator_server_data::join::join_all;
 use stator_server_data::routing::Attempt;
 use stator_server_data::throttling::Limit;
 use stator_storage::partition::{PartitionApplier, PartitionOutcome, PartitionRequest};

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use stator_consensus::{GroupId, NodeId};
 use stator_proto::peer::v1::ReplicaStatusRequest;
 use stator_storage::partition::split::Split;
@@ -13,6 +12,7 @@ use super::Router;
 use crate::catalog::table::Table;
 use crate::context::CallContext;
 use crate::formats::WITH_SPLITS;
+use crate::join::join_all;
 use crate::wire::reported_splits;
 
 /// How long a node may take to report the splits of its replicas.

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::{Configuration, GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
 use stator_replicas::Resources;
 use stator_server_control::membership::{Membership, roster};
+use stator_server_data::join::join_all;
 use stator_server_data::peers::Peers;
 use stator_server_data::peers::runs::Phase;
 use stator_storage::partition::lineage::Lineage;

@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use futures::future::join_all;
 use stator_backup::names::{self, Name};
 use stator_backup::{Error as StoreError, Listing, Object, Store as _};
 use stator_machine::random;
@@ -25,6 +24,7 @@ use stator_model::Result;
 use stator_server_data::clock::Clock;
 use stator_server_data::context::CallContext;
 use stator_server_data::errors::unavailable;
+use stator_server_data::join::join_all;
 use stator_server_data::metrics::Metrics;
 use stator_server_data::serve::Service;
 use stator_server_data::snapshots::pace::Pace;

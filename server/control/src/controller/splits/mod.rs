@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use futures::future::join_all;
 use stator_catalog::mirror::TableMirror;
 use stator_catalog::moves::NodeReport;
 use stator_catalog::partitions::Parent;
@@ -29,6 +28,7 @@ use stator_proto::peer::v1 as wire;
 use stator_replicas::triggers::TriggerCluster as _;
 use stator_replicas::upkeep::UpkeepService as _;
 use stator_server_data::formats::WITH_SPLITS;
+use stator_server_data::join::join_all;
 use stator_server_data::planted::planted_in_splits;
 use stator_server_data::wire::{from_split_answer, to_split_order};
 use stator_storage::partition::split::{SplitAnswer, SplitOrder};
