@@ -12,9 +12,9 @@
 //!
 //! # Map
 //! - `load`: the command. `target` finds or creates the table, `sources` reads the files on a
-//!   thread of its own, `checks` checks and encodes the items there, and `rounds` writes them.
-//!   `repeats` counts items with the same key, and `skipped` records invalid ones. `chain` decides
-//!   whether exports follow each other, and `exports` keeps the result in the cluster.
+//!   thread of its own, and `rounds` writes the items. `repeats` counts items with the same key,
+//!   and `skipped` records invalid ones. `chain` decides whether exports follow each other, and
+//!   `exports` keeps the result in the cluster.
 //! - `write`: the command `dump`. `extension` reads the name of its file. `csv` and `parquet` write
 //!   the formats that need to know all columns first.
 //! - `progress`: what both save and report. `marks`: how a load recognizes a CSV dump.
@@ -29,7 +29,6 @@
 //! may or may not be in it.
 
 mod chain;
-mod checks;
 mod csv;
 mod exports;
 mod extension;

@@ -9,7 +9,6 @@ use stator_files::{Columns, Encoding, Options};
 use stator_model::schema::{KeyAttribute, KeySchema};
 use stator_model::value::AttributeType;
 
-use super::checks::{self, CheckedRow};
 use super::exports::{self, Tracking};
 use super::progress::{CurrentFile, LoadProgress, ProgressFile, Tracker};
 use super::rounds::{self, Rounds};
@@ -165,7 +164,7 @@ pub(crate) async fn load(load: LoadArgs) -> Result<(), Failure> {
         let Some(first) = &first else { return Ok(()) };
         let record = first.source.first(&columns).map_err(|why| first.refused(why))?;
         let Some(record) = record.filter(|_| skipped.is_none()) else { return Ok(()) };
-        let checked = checks::check(&load.table, schema, &record.change);
+        let checked = rounds::check(&load.table, schema, &record.change);
         checked.map(drop).map_err(|why| first.refused(format_args!("{record}{why}")))
     };
     let (table, is_new) = table_for(&connection, &load.table, &plan, check).await?;
@@ -250,7 +249,7 @@ async fn write_all(
 ) -> Result<(), Failure> {
     let is_resumed = progress.items > 0;
     let bytes = files.bytes.clone();
-    let (mut changes, reader) = files.read(first, rounds.table.clone(), columns);
+    let (mut changes, reader) = files.read(first, columns);
     // Both counters include the files that a resumed load skips.
     let mut read = progress.current.items_before;
     let mut deleted = progress.current.deletions_before;
@@ -258,7 +257,8 @@ async fn write_all(
     let (mut round, mut has_increments) = (Vec::new(), false);
     while changes.recv_many(&mut round, rounds::CHANGES).await > 0 {
         for change in &round {
-            if change.row.number() == 1 {
+            let record = change.record.as_ref();
+            if record.map_or_else(|invalid| invalid.number, |record| record.number) == 1 {
                 progress.current = CurrentFile {
                     name: change.file.to_string(),
                     items_before: read,
@@ -267,8 +267,7 @@ async fn write_all(
             }
             read += 1;
             has_increments |= change.is_incremental;
-            deleted +=
-                u64::from(matches!(&change.row, CheckedRow::Valid(_, it) if it.is_deletion()));
+            deleted += u64::from(record.is_ok_and(|it| rounds.is_deletion(&it.change)));
         }
         // When resuming, skip the leading changes that the earlier run has already written.
         let new = usize::try_from(read.saturating_sub(progress.items)).unwrap_or(usize::MAX);

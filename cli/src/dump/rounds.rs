@@ -3,24 +3,28 @@
 //! A round has at most one change per item, and finishes before the next round starts. So if the
 //! files change an item several times, the last change wins.
 //!
-//! The error of a batch does not name the item. So a change that only the database can judge is
-//! sent alone.
+//! The error of a batch does not name the item. So each change is checked here, and one that only
+//! the database can judge is sent alone.
 
 use std::collections::HashMap;
+use std::fmt;
 use std::sync::Arc;
 
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use serde_json::json;
 use stator_client::TableDescription;
+use stator_client::api::WriteRequest;
 use stator_files::{Change as Kind, Record};
+use stator_model::EncodedItem;
 use stator_model::key::Key;
+use stator_model::schema::KeySchema;
 use stator_proto::json::item_to_dynamodb_json;
 
-use super::checks::{CheckedRow, Refusal, Write};
 use super::repeats::Repeats;
 use super::skipped::Skipped;
 use super::sources::Change;
 use crate::endpoints::Connection;
+use crate::key_advice;
 use crate::output::{Failure, note};
 use crate::table::describe;
 
@@ -34,17 +38,35 @@ pub(super) const CHANGES: usize = BATCH * BATCHES;
 /// Writes changes to a table.
 pub(super) struct Rounds<'a> {
     connection: &'a Connection,
-    pub(super) table: &'a TableDescription,
+    table: &'a TableDescription,
     repeats: Repeats,
     /// Where invalid items go. Without it, the first one ends the load.
     skipped: Option<Skipped>,
 }
 
-/// A valid change.
+/// A change that has passed [`check`].
 struct Pending {
     file: Arc<str>,
-    write: Write,
+    record: Record,
+    request: WriteRequest,
     is_incremental: bool,
+}
+
+/// Why a change is invalid. It is displayed after the position of the change.
+pub(super) enum Refusal {
+    /// The change does not fit the primary key. The text continues a sentence about the item.
+    Key(String),
+    /// Any other reason.
+    Other(String),
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Key(why) => f.write_str(why),
+            Self::Other(why) => write!(f, ": {why}"),
+        }
+    }
 }
 
 impl<'a> Rounds<'a> {
@@ -61,6 +83,11 @@ impl<'a> Rounds<'a> {
         self.skipped.as_ref()
     }
 
+    /// Whether a change is a valid deletion.
+    pub(super) fn is_deletion(&self, change: &Kind) -> bool {
+        matches!(change, Kind::Delete(key) if Key::of_key_attributes(&self.table.key_schema, key).is_ok())
+    }
+
     /// Writes these changes, and returns how many were skipped. If an invalid one ends the load,
     /// those before it are written.
     pub(super) async fn write(
@@ -68,10 +95,10 @@ impl<'a> Rounds<'a> {
         changes: impl IntoIterator<Item = Change>,
     ) -> Result<u64, Failure> {
         let (mut round, mut skipped) = (HashMap::new(), 0);
-        for Change { file, row, is_incremental } in changes {
-            let (key, write) = match row {
-                CheckedRow::Valid(key, write) => (key, write),
-                CheckedRow::Unreadable(invalid) => {
+        for Change { file, record, is_incremental } in changes {
+            let record = match record {
+                Ok(record) => record,
+                Err(invalid) => {
                     let (position, row) = ((invalid.number, invalid.line), invalid.row.as_deref());
                     if let Some(skipped) = &mut self.skipped {
                         skipped.write(&file, position, &invalid.why, row)?;
@@ -79,7 +106,11 @@ impl<'a> Rounds<'a> {
                     skipped += 1;
                     continue;
                 }
-                CheckedRow::Refused(record, why) => {
+            };
+            let checked = check(&self.table.table_name, &self.table.key_schema, &record.change);
+            let (key, request) = match checked {
+                Ok(checked) => checked,
+                Err(why) => {
                     if self.skipped.is_none() {
                         self.send_round(&mut round).await?;
                     }
@@ -88,8 +119,8 @@ impl<'a> Rounds<'a> {
                     continue;
                 }
             };
-            let pending = Pending { file, write, is_incremental };
-            if pending.write.fits_indexes {
+            let pending = Pending { file, record, request, is_incremental };
+            if self.fits_indexes(&key, &pending.request) {
                 self.count(&key, &pending);
                 round.insert(key, pending);
                 continue;
@@ -134,12 +165,16 @@ impl<'a> Rounds<'a> {
         }
     }
 
+    fn fits_indexes(&self, key: &Key, request: &WriteRequest) -> bool {
+        let WriteRequest::Put(item) = request else { return true };
+        self.table.global_indexes.iter().all(|known| known.index.key_of(key, item).is_ok())
+    }
+
     /// Remembers a key, and names the first item that repeats one.
-    fn count(&mut self, key: &Key, Pending { file, write, is_incremental }: &Pending) {
-        if *is_incremental || write.is_deletion() {
+    fn count(&mut self, key: &Key, Pending { file, record, is_incremental, .. }: &Pending) {
+        if *is_incremental || matches!(record.change, Kind::Delete(_)) {
             self.repeats.delete(key);
         } else if self.repeats.put(key) && self.repeats.count == 1 {
-            let record = write.to_record();
             note(format_args!(
                 "{file}: {record} has the same key as an earlier one and replaces it. There may be more of them"
             ));
@@ -180,12 +215,12 @@ impl<'a> Rounds<'a> {
     /// Writes one change. Returns false if it was skipped.
     async fn send_alone(&mut self, pending: &Pending) -> Result<bool, Failure> {
         let Some(why) = self.send(std::slice::from_ref(pending)).await? else { return Ok(true) };
-        self.refuse(&pending.file, &pending.write.to_record(), &why).map(|()| false)
+        self.refuse(&pending.file, &pending.record, &why).map(|()| false)
     }
 
     /// Sends a batch. Returns the reason if the database finds it invalid.
     async fn send(&self, batch: &[Pending]) -> Result<Option<Refusal>, Failure> {
-        let requests: Vec<_> = batch.iter().map(|pending| pending.write.request.clone()).collect();
+        let requests: Vec<_> = batch.iter().map(|pending| pending.request.clone()).collect();
         match self.connection.client.write_all(&self.table.table_name, requests).await {
             Ok(left) if left.is_empty() => Ok(None),
             Ok(_) => Err(Failure::refused("the database accepts no more writes at the moment")),
@@ -195,4 +230,22 @@ impl<'a> Rounds<'a> {
             Err(error) => Err(self.connection.failure(error)),
         }
     }
+}
+
+/// Checks a change as the database does, except for global indexes. Returns its key and its
+/// request.
+pub(super) fn check(
+    table: &str,
+    schema: &KeySchema,
+    change: &Kind,
+) -> Result<(Key, WriteRequest), Refusal> {
+    let (item, request) = match change {
+        Kind::Put(item) => (item, WriteRequest::Put(EncodedItem::encode(item))),
+        Kind::Delete(key) => (key, WriteRequest::Delete(key.clone())),
+    };
+    if let Some(why) = key_advice::explain(table, schema, "", item) {
+        return Err(Refusal::Key(why));
+    }
+    let prepared = request.prepare(schema);
+    Ok((prepared.map_err(|why| Refusal::Other(why.message().to_owned()))?.key, request))
 }

@@ -7,15 +7,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use stator_client::TableDescription;
 use stator_files::folder::{Folder, natural_order};
 use stator_files::{
-    Columns, Definition, Encoding, INCOMPLETE_SCAN, Options, Source, Summary, parquet,
+    Columns, Definition, Encoding, INCOMPLETE_SCAN, Invalid, Options, Record, Source, Summary,
+    parquet,
 };
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use super::checks::CheckedRow;
 use super::exports::Input;
 use super::marks::is_marked;
 use crate::output::{Failure, counted, note};
@@ -54,10 +53,10 @@ pub(super) struct Opened {
     is_incremental: bool,
 }
 
-/// A put, a delete or an invalid item, with the name of the input file that it came from.
+/// A put, a delete or an invalid item to skip, with the name of the input file that it came from.
 pub(super) struct Change {
     pub(super) file: Arc<str>,
-    pub(super) row: CheckedRow,
+    pub(super) record: Result<Record, Invalid>,
     /// Whether it is from an incremental export, which is expected to replace items.
     pub(super) is_incremental: bool,
 }
@@ -189,11 +188,10 @@ impl Files {
     }
 
     /// Reads `first` and the remaining files on a blocking thread. Returns a channel of their
-    /// checked changes, and a task that yields notes for the user or a read error.
+    /// changes, and a task that yields notes for the user or a read error.
     pub(super) fn read(
         mut self,
         first: Option<Opened>,
-        table: TableDescription,
         columns: Columns,
     ) -> (mpsc::Receiver<Change>, JoinHandle<Result<Vec<String>, Failure>>) {
         let (changes, read) = mpsc::channel(READ_AHEAD);
@@ -201,7 +199,7 @@ impl Files {
             let (mut next, mut notes) = (first, Notes::default());
             while let Some(opened) = next {
                 let (name, has_times) = (opened.name.clone(), opened.is_incremental);
-                let summary = opened.read(&table, &columns, self.options.skip_invalid, &changes)?;
+                let summary = opened.read(&columns, self.options.skip_invalid, &changes)?;
                 notes.has_undated_changes |= summary.has_increments && !has_times;
                 notes.add(name, &summary);
                 next = self.open()?;
@@ -221,7 +219,6 @@ impl Opened {
     /// Reads the file to its end.
     fn read(
         self,
-        table: &TableDescription,
         columns: &Columns,
         skip_invalid: bool,
         changes: &mpsc::Sender<Change>,
@@ -233,9 +230,8 @@ impl Opened {
                 return Err(invalid.to_string());
             }
             count += 1;
-            let row = CheckedRow::new(table, record);
             let change =
-                Change { file: Arc::clone(&file), row, is_incremental: self.is_incremental };
+                Change { file: Arc::clone(&file), record, is_incremental: self.is_incremental };
             changes.blocking_send(change).map_err(|_| "the load has ended".to_owned())
         });
         let summary = read.map_err(|why| refused(&file, why))?;
