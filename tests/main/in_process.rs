@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator::{Client, RetryPolicy, Transport};
+use stator::{Client, GrpcTransport, RetryPolicy, Transport};
 use stator_model::api::{CreateTable, DescribeTable, GetItem, PutItem};
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType, TableStatus};
 use stator_model::{Answer, AttributeValue, EncodedItem, Error, ErrorKind, Item, Request};
@@ -298,7 +298,15 @@ pub(crate) async fn serve(config: &NodeConfig) -> Node {
     }
 }
 
-/// Calls a node.
+/// Calls a node for a request that must succeed at the first attempt, also on a busy machine.
+pub(crate) async fn call_patiently(
+    node: &Node,
+    request: impl Into<Request>,
+) -> Result<Answer, Error> {
+    node.call(&request.into(), "test".into(), Some(TEST_TIMEOUT)).await
+}
+
+/// Calls a node with its default timeout, for a request that may fail.
 pub(crate) async fn call(node: &Node, request: impl Into<Request>) -> Result<Answer, Error> {
     node.call(&request.into(), "test".into(), None).await
 }
@@ -341,4 +349,10 @@ pub(crate) async fn get(node: &Node, table: &str, id: &str) -> Option<String> {
 pub(crate) fn patient_client(transport: impl Transport, mut retry: RetryPolicy) -> Client {
     retry.read_attempt_timeout = PATIENCE;
     Client::builder(transport).timeout(PATIENCE).retry(retry).build()
+}
+
+/// A [`patient_client`] of endpoints that commas separate.
+pub(crate) fn connect_patiently(endpoints: &str) -> Client {
+    let transport = GrpcTransport::builder().endpoints(endpoints.split(',')).build();
+    patient_client(transport.expect("valid endpoints"), RetryPolicy::default())
 }

@@ -4,13 +4,14 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use stator::{AttributeValue, Client};
+use stator::AttributeValue;
 use stator_test_support::cluster::cluster;
 use stator_test_support::faults::FaultFile;
 use stator_test_support::process::{Database, Running, directory, eventually, serve, texts};
 use tempfile::TempDir;
 
 use crate::console::Port;
+use crate::in_process::connect_patiently;
 use crate::logs::three_nodes;
 use crate::triggers::Endpoint;
 
@@ -152,7 +153,7 @@ async fn vectors_beyond_their_memory_are_an_alarm() {
     let faults = Faults::new();
     let (_node, database) = faults.serve(&["--vector-memory=1MiB"]);
     run(&database, "table update music --add-vector-index near=v:1024,EUCLIDEAN --wait");
-    let client = Client::connect([database.endpoints()]).expect("valid");
+    let client = connect_patiently(database.endpoints());
     for first in (0..400_u64).step_by(50) {
         let mut transaction = client.transact_write_items();
         for id in first..first + 50 {

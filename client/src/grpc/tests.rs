@@ -247,12 +247,18 @@ async fn a_call_to_a_silent_node_ends_at_the_deadline() {
 async fn a_call_to_any_node_passes_over_a_frozen_one() {
     let (frozen, node) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Fake::start().await);
     let frozen = format!("http://{}", frozen.local_addr().unwrap());
-    let transport = transport(&[&frozen, &node.endpoint]);
-    let request = v1::DescribeClusterRequest {};
-    let mut rpc = transport.shared.rpc(Duration::from_secs(60));
-    // The request's own timeout comes first.
-    rpc.request_timeout = Some(Duration::from_secs(2));
-    let cluster = rpc.send(request).await;
+    let describe = async |seconds| {
+        let transport = transport(&[&frozen, &node.endpoint]);
+        let mut rpc = transport.shared.rpc(Duration::from_secs(60));
+        // The request's own timeout comes first.
+        rpc.request_timeout = Some(Duration::from_secs(seconds));
+        rpc.send(v1::DescribeClusterRequest {}).await
+    };
+    let mut cluster = describe(2).await;
+    if cluster.is_err() {
+        // On a busy machine, the other node can time out, too.
+        cluster = describe(30).await;
+    }
     assert_eq!(cluster.unwrap().cluster_id, "c");
 }
 

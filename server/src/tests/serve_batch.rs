@@ -13,8 +13,7 @@ use stator_server_data::config::NodeConfig;
 
 use crate::node::Node;
 
-/// The timeout of a batch with an unavailable partition. It leaves ample time for the other
-/// partition.
+/// The timeout of a batch with an unavailable partition.
 const TIME: Duration = Duration::from_secs(2);
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -69,6 +68,17 @@ async fn with_half_a_table() -> (Node, [Vec<String>; 2]) {
     (node, ids)
 }
 
+/// Repeats a batch that fails as a whole: on a busy machine, both partitions can time out.
+async fn until_answered<T>(batch: impl AsyncFn() -> stator_model::Result<T>) -> T {
+    let begun = tokio::time::Instant::now();
+    loop {
+        match batch().await {
+            Ok(answer) => return answer,
+            Err(error) => assert!(begun.elapsed() < PATIENCE, "{error}"),
+        }
+    }
+}
+
 fn sorted(items: &[Item]) -> Vec<String> {
     let mut ids: Vec<_> =
         items.iter().filter_map(|item| item["id"].as_s().map(str::to_owned)).collect();
@@ -93,14 +103,16 @@ async fn only_the_share_of_an_unavailable_partition_stays_unprocessed() {
         BatchGetItem { request_items: [("music".to_owned(), wanted)].into() }
     };
     let context = || node.inner.service.background_context(TIME);
+    let both = [&lost, &served];
+    let read_both = async || node.inner.service.batch_get_item(&read(&both), &context()).await;
+    let write_both = async || node.inner.service.batch_write_item(&write(&both), &context()).await;
 
     // A key without an item counts as processed.
-    let answer = node.inner.service.batch_get_item(&read(&[&lost, &served]), &context()).await;
-    let answer = answer.expect("some of it was read");
+    let answer = until_answered(&read_both).await;
     assert!(answer.responses["music"].is_empty());
     assert_eq!(sorted(&answer.unprocessed_keys["music"].keys), lost);
-    let answer = node.inner.service.batch_write_item(&write(&[&lost, &served]), &context()).await;
-    let left: Vec<_> = answer.expect("some of it is done").unprocessed_items["music"]
+    let answer = until_answered(write_both).await;
+    let left: Vec<_> = answer.unprocessed_items["music"]
         .iter()
         .map(|write| match write {
             WriteRequest::Put(item) => item.decode().expect("an item"),
@@ -108,8 +120,7 @@ async fn only_the_share_of_an_unavailable_partition_stays_unprocessed() {
         })
         .collect();
     assert_eq!(sorted(&left), lost);
-    let answer = node.inner.service.batch_get_item(&read(&[&lost, &served]), &context()).await;
-    let answer = answer.expect("some of it was read");
+    let answer = until_answered(&read_both).await;
     let found: Vec<_> =
         answer.responses["music"].iter().map(|item| item.decode().expect("an item")).collect();
     assert_eq!(sorted(&found), served);

@@ -116,10 +116,10 @@ async fn a_table_waits_for_all_nodes_that_its_replicas_need() {
         node.inner.service.records(&cx).delete(own).await.expect("deleted");
         let brief = node.inner.service.background_context(Duration::from_millis(500));
         match node.inner.tables.active_nodes(&brief).await {
-            Ok(_) => {
-                assert!(!cx.left(node.inner.clock.monotonic_ns()).is_zero(), "in vain");
+            Err(refused) if refused.kind() == ErrorKind::LimitExceeded => break refused,
+            other => {
+                assert!(!cx.left(node.inner.clock.monotonic_ns()).is_zero(), "{:?}", other.err());
             }
-            Err(refused) => break refused,
         }
     };
     assert_limit(&refused, "The cluster is still starting: not all founding nodes have joined");

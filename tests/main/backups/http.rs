@@ -10,6 +10,7 @@ use stator_test_support::secure::{Signed, exchange};
 use stator_test_support::wait::Wait;
 
 use super::*;
+use crate::in_process::connect_patiently;
 
 pub(crate) const ARN: &str = "arn:aws:dynamodb:us-east-1:000000000000:table/music";
 
@@ -33,7 +34,7 @@ impl Node {
 
     /// A node that runs already, with its buckets in a folder.
     pub(crate) fn at(endpoint: &str, store: &Path) -> Self {
-        let client = Client::connect(endpoint).expect("connects");
+        let client = connect_patiently(endpoint);
         let (address, bucket) = (endpoint.replace("http://", ""), store.join("files"));
         fs::create_dir_all(&bucket).expect("created");
         Self { _process: None, address, client, bucket }

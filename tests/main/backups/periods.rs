@@ -7,6 +7,7 @@ use stator_test_support::process::{Database, Running, directory, eventually, ser
 
 use super::disaster::run;
 use super::*;
+use crate::in_process::connect_patiently;
 
 /// Starts the node as after a reboot, so many days from now.
 fn start_after(dir: &Path, days: u64) -> (Running, Database, Client) {
@@ -16,7 +17,7 @@ fn start_after(dir: &Path, days: u64) -> (Running, Database, Client) {
     faults.add_to(command.arg("--backup-store=store"));
     let node = Running::start(command);
     let endpoint = node.endpoint();
-    let (database, client) = (Database::at(endpoint), Client::connect([endpoint]).expect("a URL"));
+    let (database, client) = (Database::at(endpoint), connect_patiently(endpoint));
     (node, database, client)
 }
 

@@ -7,6 +7,7 @@ use stator_test_support::process::{Database, Running, directory, eventually, ser
 
 use super::{files, object_in};
 use crate::faults::full_disk::metric;
+use crate::in_process::connect_patiently;
 use crate::logs::three_nodes;
 
 fn start(dir: &Path) -> (Running, Database) {
@@ -62,7 +63,7 @@ async fn a_new_cluster_gets_a_table_with_a_missing_run_only_on_request() {
     let refused = database.run(&["restore", "--all"]);
     assert!(refused.err.contains("/changes/") && refused.err.contains("--to now"), "{refused:?}");
     assert_eq!((refused.code, database.run(&["table", "list"]).out), (Some(1), String::new()));
-    let client = stator::Client::connect([database.endpoints()]).expect("valid");
+    let client = connect_patiently(database.endpoints());
     let request = client.restore_stored_table().source_table_name("music");
     let refused = request.target_table_name("music").send().await.expect_err("a broken history");
     assert!(refused.to_string().contains("/changes/"), "{refused}");

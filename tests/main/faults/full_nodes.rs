@@ -45,11 +45,8 @@ impl Cluster {
 
     fn status(&self, node: usize) -> Value {
         // The command fails for a moment while a full node hands over the catalog's leadership.
-        let mut last = None;
-        eventually(|| {
-            last.insert(self.newest().run(&["status", "--output", "json"])).code == Some(0)
-        });
-        last.expect("at least one try").json()["nodes"][node - 1].take()
+        self.newest().run_until_code(&["status", "--output", "json"], 0).json()["nodes"][node - 1]
+            .take()
     }
 
     /// Fills a node's disk, and waits until `stator status` reports it.

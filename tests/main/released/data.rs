@@ -13,7 +13,6 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
-use stator::Client;
 use stator_test_support::cluster::Cluster;
 use stator_test_support::faults::FaultFile;
 use tempfile::TempDir;
@@ -21,6 +20,7 @@ use tempfile::TempDir;
 use super::ports::RecordedPorts;
 use super::questions::assert_answers;
 use super::{V0_1_0, V0_1_1, V0_1_2, V0_1_3, recorded};
+use crate::in_process::connect_patiently;
 use stator_test_support::process::{Database, directory, eventually, program, texts};
 
 /// The contents of an archive, in a new directory.
@@ -132,7 +132,7 @@ fn assert_accepts_writes(cluster: &Cluster) {
 fn assert_rebuilds_index(database: &Database) {
     let before = by_label(database);
     tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
-        let client = Client::connect(database.endpoints()).expect("endpoints");
+        let client = connect_patiently(database.endpoints());
         let rebuild = client.update_table().table_name("music").rebuild_global_index("by-label");
         rebuild.send().await.expect("rebuild started");
         client.wait_until_indexed("music", "by-label").await.expect("rebuild finished");

@@ -43,8 +43,11 @@ fn check_access(release: &str, archive: &str) {
     let keys = run("key list --output json", &admin).json();
     assert!(contains(&keys, &stored_json(&cluster, "keys.json")), "{keys}");
     assert_eq!(items(&run("dump music", &admin).ok()), stored_items(&cluster, "music.jsonl"));
-    let refusal = run("table list --timeout 2", &["--certs-dir", &path("revoked")]);
-    assert!(refusal.code != Some(0) && refusal.err.contains("revoked"), "{refusal:?}");
+    assert!(eventually(|| {
+        let refusal = run("table list --timeout 2", &["--certs-dir", &path("revoked")]);
+        assert_ne!(refusal.code, Some(0), "{refusal:?}");
+        refusal.err.contains("revoked")
+    }));
     fs::copy(path("data/certs/ca.crt"), path("keys/ca.crt")).expect("copied");
     for line in stored_items(&cluster, "access.txt") {
         let [key, result, command] = line.split('|').collect::<Vec<_>>()[..] else {

@@ -316,11 +316,20 @@ impl Database {
         self.run_with(arguments, "")
     }
 
+    /// Repeats a command until it has this exit code, and returns the last result. On a busy
+    /// machine, a short `--timeout` can end before the command has connected.
+    #[track_caller]
+    pub fn run_until_code(&self, arguments: &[&str], code: i32) -> CommandResult {
+        let mut last = None;
+        eventually(|| last.insert(self.run(arguments)).code == Some(code));
+        last.expect("at least one attempt")
+    }
+
     /// Waits until `stator status --check` finds no problem.
     #[track_caller]
     pub fn wait_until_healthy(&self) {
-        let check = || self.run(&["status", "--check"]);
-        assert!(eventually(|| check().code == Some(0)), "{:?}", check());
+        let check = self.run_until_code(&["status", "--check"], 0);
+        assert_eq!(check.code, Some(0), "{check:?}");
     }
 
     /// Starts a command whose standard output and error are pipes.

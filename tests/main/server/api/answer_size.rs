@@ -14,7 +14,7 @@ use stator_server::Node;
 use stator_test_support::wait::Wait;
 use tonic::transport::Channel;
 
-use crate::in_process::{Cluster, call};
+use crate::in_process::{Cluster, call, call_patiently};
 
 const TABLE: &str = "large";
 
@@ -33,7 +33,7 @@ async fn start_with_items(
         stream: Some(StreamView::NewAndOldImages),
         global_indexes: Vec::new(),
     };
-    call(&node, create).await.expect("created");
+    call_patiently(&node, create).await.expect("created");
     for item in items {
         let item = EncodedItem::encode(&item);
         let put = PutItem { table_name: TABLE.into(), item, ..PutItem::default() };

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::in_process::{Cluster, TEST_TIMEOUT, call, get, put};
+use crate::in_process::{Cluster, TEST_TIMEOUT, call_patiently, get, put};
 use crate::server::hostile::calls::one_node;
 use crate::server::support::baseline::{Baseline, Rng};
 use crate::server::support::raw_client::tcp;
@@ -102,7 +102,7 @@ async fn a_lane_serves_small_requests_and_refuses_others() {
     lane.send(2, Scan { table_name: "music".into(), ..Scan::default() }).await;
     assert_eq!(lane.next().await.map(|it| (it.number, it.kind)), Some((2, Kind::Error)));
     // Write an item that is larger than a frame, then read it over the lane.
-    call(&node, song(300_000)).await.expect("written");
+    call_patiently(&node, song(300_000)).await.expect("written");
     lane.send(3, read("long")).await;
     assert_eq!(lane.next().await.map(|it| (it.number, it.kind)), Some((3, Kind::TooLarge)));
     let mut ping = BytesMut::new();
@@ -169,7 +169,7 @@ async fn pings_are_answered_however_many_calls_wait() {
 async fn a_client_that_reads_nothing_does_not_keep_a_node_from_stopping() {
     let mut cluster = one_node(|_| {}).await;
     let node = cluster.node(0);
-    call(&node, song(50_000)).await.expect("written");
+    call_patiently(&node, song(50_000)).await.expect("written");
     let mut lane = Lane::to(&node).await;
     for number in 1..=CALLS_MAX as u32 {
         lane.send(number, read("long")).await;

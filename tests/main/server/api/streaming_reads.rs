@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-use crate::in_process::{Cluster, TEST_TIMEOUT, call};
+use crate::in_process::{Cluster, TEST_TIMEOUT, call, call_patiently};
 use crate::server::support::baseline::Baseline;
 
 const ITEMS: usize = 10;
@@ -39,7 +39,7 @@ async fn songs() -> (Cluster, Arc<Node>, StatorClient<Channel>) {
         stream: None,
         global_indexes: Vec::new(),
     };
-    call(&node, create).await.expect("created");
+    call_patiently(&node, create).await.expect("created");
     for n in 0..ITEMS {
         let item: Item = [
             ("artist".to_owned(), AttributeValue::from("a")),
@@ -169,7 +169,7 @@ async fn an_error_ends_a_stream_and_earlier_pages_stay_valid() {
     let mut stream = begun.expect("begun").into_inner();
     let first = stream.message().await.expect("a page").expect("the first");
     assert_eq!(first.items.len(), 1);
-    call(&node, DeleteTable { table_name: "songs".into() }).await.expect("deleted");
+    call_patiently(&node, DeleteTable { table_name: "songs".into() }).await.expect("deleted");
     let wait = Wait::start();
     while call(&node, DescribeTable { table_name: "songs".into() }).await.is_ok() {
         wait.again("the table was not deleted").await;
@@ -205,7 +205,7 @@ async fn a_watch_sends_the_items_and_then_their_changes() {
     let (_cluster, node, mut client) = songs().await;
     let stream = Some(StreamSwitch::On(StreamView::NewImage));
     let update = UpdateTable { table_name: "songs".into(), stream, ..UpdateTable::default() };
-    call(&node, update).await.expect("switched on");
+    call_patiently(&node, update).await.expect("switched on");
     let request = v1::WatchRequest { table_name: "songs".into(), ..v1::WatchRequest::default() };
     let mut events = client.watch(request.clone()).await.expect("begun").into_inner();
     let mut next = async || {
@@ -229,7 +229,7 @@ async fn a_watch_sends_the_items_and_then_their_changes() {
     let first = EncodedItem::from_bytes(first).decode().expect("an item");
     let key = first.into_iter().filter(|(name, _)| ["artist", "song"].contains(&&**name)).collect();
     let delete = DeleteItem { table_name: "songs".into(), key, ..DeleteItem::default() };
-    call(&node, delete).await.expect("deleted");
+    call_patiently(&node, delete).await.expect("deleted");
     let event = next().await;
     assert_eq!((event.items.len(), event.records.len()), (0, 1));
     assert!(event.place.is_some() && event.place != place);

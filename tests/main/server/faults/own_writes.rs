@@ -14,7 +14,7 @@ use stator_test_support::wait::Wait;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::unresponsive_node::{key, leader, start_in_format, start_with_proxies};
-use crate::in_process::{Cluster, TEST_TIMEOUT, call, put};
+use crate::in_process::{Cluster, TEST_TIMEOUT, call, call_patiently, put};
 use crate::server::dynamodb::Client;
 use crate::server::support::baseline::metric;
 
@@ -97,7 +97,7 @@ async fn every_read_shows_the_writes_that_its_node_has_answered() {
         // A transaction's other partitions must reach this node, so it lags only for the others.
         let link = (value % 3 > 0).then_some(&proxies[follower].link);
         link.inspect(|it| it.hold());
-        call(&node, write(value)).await.expect("written");
+        call_patiently(&node, write(value)).await.expect("written");
         assert_eq!(read(&node, value).await, [item(value)], "{value}");
         assert_eq!(read(&node, value).await, [item(value)], "{value} again");
         link.inspect(|it| it.release());
@@ -118,7 +118,7 @@ async fn every_read_shows_the_writes_that_its_node_has_answered() {
     until_local(&node, 23).await;
 
     // Without a quorum, the node's own replica answers.
-    call(&node, write(23)).await.expect("written");
+    call_patiently(&node, write(23)).await.expect("written");
     for other in (0..3).filter(|it| *it != follower) {
         cluster.crash(other).await;
     }

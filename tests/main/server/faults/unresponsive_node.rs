@@ -11,7 +11,7 @@ use stator_server::config::NodeConfig;
 use stator_test_support::wait::Wait;
 use tokio::sync::watch;
 
-use crate::in_process::{Cluster, TEST_TIMEOUT, call, get, put};
+use crate::in_process::{Cluster, TEST_TIMEOUT, call, call_patiently, get, put};
 use crate::server::membership::joining::describe_cluster;
 use crate::server::membership::peers::Sender;
 use stator_test_support::relay::{Relay, Way};
@@ -84,7 +84,7 @@ async fn tables_are_created_and_deleted_while_a_node_is_unresponsive() {
     cluster.create_table_on("films", &[leader, other]).await;
 
     let node = cluster.node(leader);
-    call(&node, DeleteTable { table_name: "music".into() }).await.expect("deleted");
+    call_patiently(&node, DeleteTable { table_name: "music".into() }).await.expect("deleted");
     let wait = Wait::at_most(TEST_TIMEOUT);
     while let Ok(described) = call(&node, DescribeTable { table_name: "music".into() }).await {
         wait.again(format!("its name is not free: {described:?}")).await;

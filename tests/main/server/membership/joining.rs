@@ -22,7 +22,7 @@ use stator_test_support::wait::Wait;
 use tokio::time::Instant;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::in_process::{Cluster, call, get, put};
+use crate::in_process::{Cluster, call_patiently, get, put};
 use crate::server::hostile::peers::send;
 use crate::server::membership::peers::Sender;
 
@@ -116,7 +116,8 @@ async fn a_node_without_a_quorum_still_describes_the_cluster() {
     for n in 0..5 {
         put(&cluster.any(), "music", &format!("song-{n}"), "value").await;
     }
-    let described = call(&cluster.any(), DescribeTable { table_name: "music".into() }).await;
+    let described =
+        call_patiently(&cluster.any(), DescribeTable { table_name: "music".into() }).await;
     let Ok(Answer::DescribeTable(described)) = described else { panic!("{described:?}") };
     assert_eq!(described.table.item_count, 5);
     cluster.crash(1).await;

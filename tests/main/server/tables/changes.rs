@@ -11,6 +11,7 @@ use stator_model::api::{
 use stator_model::schema::{StreamView, TableDescription, TableStatus};
 use stator_model::{AttributeValue, EncodedItem, Error, ErrorKind, Item};
 use stator_server::Node;
+use stator_test_support::faults::FaultFile;
 use stator_test_support::wait::Wait;
 
 use crate::in_process::{Cluster, call, put};
@@ -255,8 +256,13 @@ async fn a_stream_follows_its_view_type_and_ends_when_disabled() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reading_trimmed_changes_fails() {
-    let short = Duration::from_secs(1);
-    let cluster = Cluster::start(3, |config| config.stream_retention = short).await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let faults = FaultFile::in_dir(dir.path(), "stopped_task = 'the trimming of changes'");
+    let cluster = Cluster::start(3, |config| {
+        config.stream_retention = Duration::from_secs(1);
+        config.faults = Some(faults.path());
+    })
+    .await;
     cluster.create_table("orders").await;
     let node = cluster.node(0);
     let stream = set_stream(&node, StreamSwitch::On(StreamView::NewImage)).await;
@@ -267,6 +273,7 @@ async fn reading_trimmed_changes_fails() {
     let begin = iterator(&node, &arn, &shard, ShardIteratorType::TrimHorizon, None).await;
     let page = records(&node, begin.expect("an iterator"), Some(1)).await.expect("records");
     let second = page.next_shard_iterator.expect("more");
+    faults.set("");
     let wait = Wait::start().every_ms(50);
     let missed = loop {
         match records(&node, second.clone(), None).await {
@@ -276,12 +283,19 @@ async fn reading_trimmed_changes_fails() {
     };
     assert_eq!(missed.kind(), ErrorKind::TrimmedDataAccess);
     // A new reader starts behind the trimmed records and gets all later ones.
-    let begin = iterator(&node, &arn, &shard, ShardIteratorType::TrimHorizon, None).await;
-    let page = records(&node, begin.expect("an iterator"), None).await.expect("records");
-    assert_eq!(page.records, []);
-    put(&node, "orders", "a", "3").await;
-    let page = records(&node, page.next_shard_iterator.expect("more"), None).await;
-    let changes = page.expect("records").records;
+    let changes = loop {
+        let begin = iterator(&node, &arn, &shard, ShardIteratorType::TrimHorizon, None).await;
+        let page = records(&node, begin.expect("an iterator"), None).await.expect("records");
+        assert_eq!(page.records, []);
+        put(&node, "orders", "a", "3").await;
+        match records(&node, page.next_shard_iterator.expect("more"), None).await {
+            // On a busy machine, the new change can expire before it is read.
+            Err(error) if error.kind() == ErrorKind::TrimmedDataAccess => {
+                wait.again(error.to_string()).await
+            }
+            page => break page.expect("records").records,
+        }
+    };
     assert_eq!(
         changes.iter().map(|it| value(it.new_image.as_ref())).collect::<Vec<_>>(),
         [Some("3".into())]

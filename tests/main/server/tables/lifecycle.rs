@@ -6,15 +6,15 @@ use stator_model::{Answer, ErrorKind, Request};
 use stator_test_support::wait::Wait;
 use tokio::time::{Instant, timeout};
 
-use crate::in_process::{Cluster, TEST_TIMEOUT, call, get, put};
+use crate::in_process::{Cluster, TEST_TIMEOUT, call_patiently, get, put};
 
 /// Deletes a table, and waits until its name is free.
 pub(crate) async fn delete_table(cluster: &Cluster, name: &str) {
-    call(&cluster.any(), DeleteTable { table_name: name.into() }).await.expect("deleted");
+    call_patiently(&cluster.any(), DeleteTable { table_name: name.into() }).await.expect("deleted");
     let describe = Request::from(DescribeTable { table_name: name.into() });
     let wait = Wait::at_most(10 * TEST_TIMEOUT);
     loop {
-        let described = call(&cluster.any(), describe.clone()).await;
+        let described = call_patiently(&cluster.any(), describe.clone()).await;
         match described {
             Err(error) if error.kind() == ErrorKind::ResourceNotFound => return,
             other => wait.again(format!("still there: {other:?}")).await,
@@ -60,7 +60,8 @@ async fn a_node_that_lost_its_data_does_not_come_back_under_its_id() {
     cluster.restart(2).await;
     let why = timeout(TEST_TIMEOUT, cluster.node(2).failed()).await.expect("the node fails");
     assert!(why.contains("data directory"), "{why}");
-    let refused = call(&cluster.node(2), DescribeTable { table_name: "music".into() }).await;
+    let refused =
+        call_patiently(&cluster.node(2), DescribeTable { table_name: "music".into() }).await;
     assert_eq!(refused.expect_err("it serves nothing").kind(), ErrorKind::Unavailable);
     assert_eq!(get(&cluster.node(0), "music", "song").await.as_deref(), Some("kept"));
     cluster.create_table_on("films", &[0, 1]).await;
@@ -78,11 +79,11 @@ async fn create_large(cluster: &Cluster, name: &str, partitions: u32) {
         stream: None,
         global_indexes: Vec::new(),
     };
-    call(&cluster.node(0), create).await.expect("created");
+    call_patiently(&cluster.node(0), create).await.expect("created");
     let describe = Request::from(DescribeTable { table_name: name.into() });
     let wait = Wait::at_most(10 * TEST_TIMEOUT);
     loop {
-        let described = call(&cluster.node(0), describe.clone()).await;
+        let described = call_patiently(&cluster.node(0), describe.clone()).await;
         match described {
             Ok(Answer::DescribeTable(answer)) if answer.table.status == TableStatus::Active => {
                 return;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use stator_model::api::{GetItem, UpdateTimeToLive};
 use stator_server::{Node, Sockets};
 
-use crate::in_process::{Cluster, call};
+use crate::in_process::{Cluster, call_patiently};
 use crate::server::dynamodb::Client;
 use crate::server::support::baseline::metric;
 
@@ -79,7 +79,7 @@ async fn every_node_finds_a_change_done() {
         let (table_name, attribute_name) = ("orders".to_owned(), "ends".to_owned());
         let hide =
             UpdateTimeToLive { table_name, attribute_name, enabled: true, hide_expired: true };
-        call(&cluster.node(turn), hide).await.expect("enabled");
+        call_patiently(&cluster.node(turn), hide).await.expect("enabled");
         for (number, client) in clients.iter_mut().enumerate() {
             let expiry = once(client, "DescribeTimeToLive", named()).await;
             assert_eq!(expiry["TimeToLiveDescription"]["TimeToLiveStatus"], "ENABLED");
@@ -87,7 +87,7 @@ async fn every_node_finds_a_change_done() {
             if turn == 2 {
                 let key = [(key.clone(), "1".into())].into();
                 let get = GetItem { table_name: "orders".into(), key, ..GetItem::default() };
-                let found = call(&cluster.node(number), get).await.expect("read");
+                let found = call_patiently(&cluster.node(number), get).await.expect("read");
                 assert_eq!(found, stator_model::Answer::GetItem(Default::default()));
             }
         }
