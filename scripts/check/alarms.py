@@ -59,8 +59,7 @@ def watch(cluster: Cluster, done: threading.Event) -> list[object]:
             longest[report["kind"]] = max(longest.get(report["kind"], 0), report["stalled_ms"])
         alarms += [report for report in reports if report["state"] in ALARMS]
     print(f"longest stalls in ms: {longest}", flush=True)
-    # The account is taken once a second, and a split can take less.
-    assert {"index", "trigger", "archive"} <= longest.keys(), "some work was not seen"
+    assert {"index", "trigger", "archive", "split"} <= longest.keys(), "some work was not seen"
     return alarms
 
 
@@ -85,7 +84,8 @@ def run(cluster: Cluster, port: int, seconds: int) -> int:
                 lambda: int(time.monotonic()),
                 seconds,
             )
-            cluster.run(f"table split {TABLE} --wait")
+            # The account is taken once a second. One split can take less, so three follow each other.
+            cluster.run(f"table split {TABLE} --partitions=16 --wait")
         finally:
             done.set()
     alarms = watcher.result()

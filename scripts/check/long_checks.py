@@ -50,7 +50,9 @@ PROBES = {
 LAST_RELEASE = "79801b69"
 OLDER = " ".join(sorted({it.name for it in (ROOT / "tests/released").iterdir()} - {LAST_RELEASE}))
 TEST = "scripts/check/must-run.sh cargo test --workspace"
+CATALOG_TEST = "scripts/check/must-run.sh cargo test --profile sim -p stator-catalog --lib"
 CHAOS = "scripts/check/chaos.sh --minutes 10"
+SMOKE = 'scripts/measure/run.sh --quick --debug --strict --old "$STATOR" smoke'
 PACKAGES = "scripts/release/package.sh && scripts/release/try-packages.sh"
 
 VENV = "python3-venv"
@@ -79,6 +81,7 @@ CHECKS = [
     Check("compat-older", f"scripts/release/compat.sh {OLDER}", 90),
     Check("upgrade-older", f"scripts/release/upgrade.sh {OLDER}", 120),
     Check("simulator", f"{TEST} --test simulator -- --ignored long_tier", 90),
+    Check("scale", f"{CATALOG_TEST} -- --ignored a_thousand_nodes", 120),
     Check("job-calls", f"{TEST} --profile sim --test nodes -- jobs calls", 180),
     Check("sdks", "scripts/check/sdks.sh", 45, DEBUG, f"{VENV} npm micromamba"),
     Check("tools", "scripts/check/tools.sh", 30, DEBUG, f"{NAMESPACES} npm tofu"),
@@ -88,6 +91,7 @@ CHECKS = [
     Check("parquet", "scripts/check/parquet.sh", 30, DEBUG, f"{VENV} java"),
     Check("splits", "scripts/check/splits.sh", 45, DEBUG, VENV),
     Check("alarms", "scripts/check/alarms.sh", 30, DEBUG, VENV),
+    Check("benchmarks", SMOKE, 60, DEBUG, "etcd"),
     Check("load-splits", "scripts/check/load-splits.sh", 15, RELEASE, VENV),
     Check("console", "scripts/check/console.sh", 20, RELEASE, "npm chromium"),
     Check("code-size", "scripts/check/code_size.py", 120, needs="size nm"),

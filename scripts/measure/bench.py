@@ -117,6 +117,15 @@ class Bench:
         )
 
 
+def table_of(workload: str) -> str:
+    """Returns the default table of a workload, as cli/bench/src/workload.rs does."""
+    if workload.startswith("shop-"):
+        return "bench-orders-indexed" if workload == "shop-indexed-put" else "bench-orders"
+    if workload.startswith(("transact-", "transfer")):
+        return "bench-transactions"
+    return "bench-ranges" if workload == "e" else "bench"
+
+
 def _other_measures(result: dict[str, Any]) -> dict[str, float]:
     keys = {P999: "p999_ms", BENCH_CPU: "bench_cpu_us_per_op", SWITCHES: "pids_switches_per_op"}
     keys[LONGEST] = "max_ms"

@@ -53,6 +53,6 @@ GROUPS = {
     "puts": ["put", "callers", "cost", "followed", "growth", "embedded", "one-writer"],
     "bars": _BARS,
     # These take seconds with --quick, even on a debug build.
-    "smoke": [*_SPEED, "soak", *(it for it in _BARS if it != "seeds")],
+    "smoke": [*_SPEED, "soak", "paired-http", "paired-files", *(it for it in _BARS if it != "seeds")],
     "all": ROWS,
 }

@@ -36,13 +36,24 @@ FIXED_SIZE = {
 }
 
 
+def build(lab: Lab, row: str) -> str:
+    """Returns the path of the program with the rows."""
+    command = ["cargo", "build", "--bin=stator-bars", "--target-dir=target"]
+    if lab.is_debug:
+        # A test among the targets selects the tests' features, so their crates are reused.
+        command += ["--profile=test", "--workspace", "--test=chaos"]
+    else:
+        command += ["--release", "--manifest-path=benches/bars/Cargo.toml"]
+        command += ["--features=peers"] if row == "one-writer" else []
+    if subprocess.run(command, cwd=ROOT, check=False).returncode:
+        raise Failure("cannot build benches/bars: see above")
+    return str(ROOT / "target" / ("debug" if lab.is_debug else "release") / "stator-bars")
+
+
 def measure(lab: Lab, rows: set[str], folder: Path) -> Report:
     (row,), file = rows, folder / "outcome.json"
     settings = {name: it for name, it in vars(lab).items() if isinstance(it, int)}
-    command = ["cargo", "run", "--manifest-path=benches/bars/Cargo.toml", "--target-dir=target"]
-    if not lab.is_debug:
-        command += ["--release", *(["--features=peers"] if row == "one-writer" else [])]
-    command += ["--", row, json.dumps(settings), str(file)]
+    command = [build(lab, row), row, json.dumps(settings), str(file)]
     variables = os.environ | {"CARGO_BIN_EXE_stator": str(lab.program)}
     if subprocess.run(command, cwd=ROOT, env=variables, stdout=sys.stderr, check=False).returncode:
         raise Failure(f"the row {row} has failed: see above")

@@ -1,19 +1,16 @@
-"""Two builds of `stator` in turns. Each build runs its own `stator bench`.
-
-Each round has new data, and the builds alternate in loading it first, so use an even number of
-rounds. The turns take one second, so that a change of the machine's speed affects both builds.
-"""
+"""Two builds of `stator` in turns. Each build runs its own commands."""
 
 import contextlib
 import statistics
 import tempfile
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 from .. import stator
-from ..bench import Bench, Load, Sample
+from ..bench import Bench, Load, Sample, table_of
 from ..experiment import Experiment
 from ..lab import NEW, OLD, Lab, alternate
 from ..processes import wait_until_idle
@@ -59,16 +56,20 @@ def _mean(samples: list[Sample]) -> Sample:
 
 
 def two_builds(deployment: Deployment, lab: Lab, _rows: set[str], folder: Path) -> None:
-    """Records the mean of the turns for each round."""
+    """Records the mean of the turns for each round.
+
+    Each round has new data, and the builds alternate in loading it first, so use an even number of
+    rounds. The turns take one second, so that a change of the machine's speed affects both builds.
+    """
+    # The first workload of each table fills it.
+    fillers = {table_of(it): it for it in reversed(lab.workloads)}.values()
     for number in range(lab.rounds):
         with tempfile.TemporaryDirectory(dir=folder) as data, contextlib.ExitStack() as stack:
             benches = {}
             # The build that loads last serves about 4% fewer gets.
             for build, program in alternate([(OLD, lab.old), (NEW, lab.program)], number):
                 benches[build] = stack.enter_context(deployment(program, Path(data, build)))
-                benches[build].fill(lab.records)
-                # The other workloads may have tables of their own, as the queries of `e` do.
-                for workload in sorted(set(lab.workloads) - {"get", "put"}):
+                for workload in fillers:
                     benches[build].fill(lab.records, workload)
             wait_until_idle()
             of_round = replace(lab, rounds=lab.turns)
@@ -80,6 +81,25 @@ def two_builds(deployment: Deployment, lab: Lab, _rows: set[str], folder: Path) 
             lab.results.setdefault(series, []).append(_mean(samples))
 
 
+def load_and_dump(lab: Lab, _rows: set[str], folder: Path) -> None:
+    """Each turn has a new cluster. The old build writes the input, so that both can read it."""
+    orders = folder / "orders.jsonl"
+    with stator.cluster(lab.old, folder / "source") as nodes:
+        nodes.client().fill(lab.records, "shop-get")
+        nodes.command("dump", table_of("shop-get"), f"--out={orders}")
+    for number in range(lab.rounds):
+        for build, program in alternate([(OLD, lab.old), (NEW, lab.program)], number):
+            with (
+                tempfile.TemporaryDirectory(dir=folder) as data,
+                stator.cluster(program, Path(data, build)) as nodes,
+            ):
+                for command, file in (("load", str(orders)), ("dump", f"--out={data}/copy.jsonl")):
+                    wait_until_idle()
+                    begun = time.monotonic()
+                    nodes.command(command, "orders", file)
+                    lab.record((command, build), Sample(lab.records / (time.monotonic() - begun)))
+
+
 EXPERIMENTS = [
     Experiment(
         partial(two_builds, deployment),
@@ -88,4 +108,11 @@ EXPERIMENTS = [
         {"rounds": 6},
     )
     for name, (how, deployment) in DEPLOYMENTS.items()
+] + [
+    Experiment(
+        load_and_dump,
+        {"paired-files": "`stator load` and `stator dump` of orders, beside the old build."},
+        [Target("paired-files", "*", NEW, OLD, 0.97, 1.2)],
+        {"rounds": 5},
+    )
 ]
