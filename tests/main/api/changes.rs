@@ -170,12 +170,20 @@ pub(crate) async fn expired_items_can_be_hidden_at_once(deployment: Deployment) 
     ttl.clone().hide_expired(true).send().await.expect("hiding enabled");
     // Nodes apply the setting within one or two seconds.
     let seconds = || SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs();
-    let ends = seconds() + 4;
-    for id in 0..10 {
-        put(&client, &name, id, ends as i64).await;
-    }
-    let shown = client.scan().table_name(&name).send().await.expect("a page");
-    assert_eq!(shown.count, 10);
+    let mut life = 4;
+    let ends = loop {
+        let ends = seconds() + life;
+        for id in 0..10 {
+            put(&client, &name, id, ends as i64).await;
+        }
+        let shown = client.scan().table_name(&name).send().await.expect("a page");
+        if seconds() < ends {
+            assert_eq!(shown.count, 10);
+            break ends;
+        }
+        // On a busy machine, the items can expire before the scan.
+        life *= 2;
+    };
     while seconds() < ends {
         sleep(Duration::from_millis(1)).await;
     }
@@ -265,8 +273,13 @@ pub(crate) async fn a_watcher_has_an_exact_copy_of_the_table(deployment: Deploym
         let response = apply_next(&mut oldest, &mut all).await;
         assert!(response.items.is_empty() && response.has_all_items);
     }
-    let polled = timeout(Duration::from_millis(300), now.next()).await;
-    assert!(polled.is_err(), "no change is expected yet: {polled:?}");
+    // The first answer decides when "now" is, so it must precede the put.
+    let wait = Wait::start();
+    while now.place().is_none() {
+        wait.again("the watch has no position").await;
+        let polled = timeout(Duration::from_millis(300), now.next()).await;
+        assert!(polled.is_err(), "no change is expected yet: {polled:?}");
+    }
     put(&client, &name, 1000, 1).await;
     let response = apply_next(&mut now, &mut BTreeMap::new()).await;
     assert_eq!(response.changes.len(), 1);

@@ -71,6 +71,7 @@ fn assert_copied_again(database: &Database, table: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_background_checks_of_a_cluster_find_each_kind_of_damage() {
+    let _alone = super::disaster::HEAVY_TEST.lock().await;
     let dir = directory();
     let store = dir.path().join("store");
     let (_cluster, database, _) =

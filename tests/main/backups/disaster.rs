@@ -14,6 +14,9 @@ use crate::in_process::patient_client;
 const ACCOUNTS: i64 = 8;
 const TABLES: [&str; 2] = ["checking", "savings"];
 
+/// Tests that keep three processes busy for long take turns. Together, they starve their nodes.
+pub(super) static HEAVY_TEST: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 pub(super) async fn start(dir: &Path, store: &str) -> (Running, Database, Client) {
     start_with(dir, store, &[]).await
 }
@@ -68,6 +71,7 @@ async fn audit(client: &Client, [checking, savings]: [&str; 2]) -> BTreeSet<i64>
 }
 
 async fn lose_and_restore(store: &str) {
+    let _alone = HEAVY_TEST.lock().await;
     let dir = directory();
     let (mut supervisor, database, client) = start(dir.path(), store).await;
     run(&database, "table create checking --key id:N --stream KEYS_ONLY --wait");

@@ -5,7 +5,7 @@ use serde_json::json;
 use stator_test_support::process::{Database, Running, directory, signal};
 
 use super::bucket::Bucket;
-use super::disaster::{run, start};
+use super::disaster::{HEAVY_TEST, run, start};
 use super::http::{ARN, Node, has_ended, table};
 use super::*;
 
@@ -24,6 +24,7 @@ fn leader_and_other(supervisor: &Running, database: &Database, store: &Bucket) -
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_restores_imports_and_exports_go_on_without_the_catalogs_leader() {
+    let _alone = HEAVY_TEST.lock().await;
     let (dir, store) = (directory(), Bucket::start().await);
     let (supervisor, database, _) = start(dir.path(), &store.url).await;
     let (_, node) = leader_and_other(&supervisor, &database, &store);

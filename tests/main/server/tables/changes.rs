@@ -291,7 +291,7 @@ async fn reading_trimmed_changes_fails() {
         match records(&node, page.next_shard_iterator.expect("more"), None).await {
             // On a busy machine, the new change can expire before it is read.
             Err(error) if error.kind() == ErrorKind::TrimmedDataAccess => {
-                wait.again(error.to_string()).await
+                wait.again(error.to_string()).await;
             }
             page => break page.expect("records").records,
         }
