@@ -43,6 +43,7 @@ EXPERIMENTS = [experiment for module in _MODULES for experiment in module.EXPERI
 ROWS = [row for experiment in EXPERIMENTS for row in experiment.rows]
 
 _PAIRED = ["paired-embedded", "paired-cluster"]
+_TWO_BUILDS = ["paired-http", "paired-files"]
 _SPEED = ["put", "get", "cost", "followed", "get-eventual", "embedded", "one-writer", "query"]
 _BARS = [*in_rust.FIXED_SIZE, "http", "engines"]
 GROUPS = {
@@ -53,6 +54,6 @@ GROUPS = {
     "puts": ["put", "callers", "cost", "followed", "growth", "embedded", "one-writer"],
     "bars": _BARS,
     # These take seconds with --quick, even on a debug build.
-    "smoke": [*_SPEED, "soak", "paired-http", "paired-files", *(it for it in _BARS if it != "seeds")],
+    "smoke": [*_SPEED, "soak", *_TWO_BUILDS, *(it for it in _BARS if it != "seeds")],
     "all": ROWS,
 }
