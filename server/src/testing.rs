@@ -148,3 +148,9 @@ pub(crate) fn metric(node: &Node, name: &str) -> u64 {
 pub(crate) async fn wait_until(what: &str, condition: impl Fn() -> bool) {
     until(what, async || condition()).await;
 }
+
+/// Whether a request has failed only because its time has ended.
+pub(crate) fn is_timeout(error: &stator_model::Error) -> bool {
+    use stator_model::ErrorKind::{DeadlineExceeded, Unavailable, Uncertain};
+    matches!(error.kind(), DeadlineExceeded | Unavailable | Uncertain)
+}

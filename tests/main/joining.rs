@@ -81,8 +81,8 @@ fn a_cluster_of_one_founder_gets_more_copies_when_nodes_join() {
     let founder = address(&first.process, "endpoint");
     let _second = Running::start(join(dir.path(), "second", &founder));
     let mut third = Running::start(join(dir.path(), "third", &founder));
+    database.wait_until_healthy();
     let check = || database.run(&["status", "--check", "--output", "json"]);
-    assert!(eventually(|| check().code == Some(0)), "{:?}", check());
     let has_three = |table: &Value| numbers(table) == json!([3, 3, 1]);
     let describe = || database.run(&["table", "describe", "music", "--output", "json"]).json();
     assert!(eventually(|| has_three(&describe()) && has_three(&check().json()["catalog"])));

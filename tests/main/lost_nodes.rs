@@ -56,7 +56,7 @@ fn one_survivor_of_three_restores_the_cluster() {
         "{text}"
     );
     let dump = ["dump", "music", "--eventual", "--format", "json", "--timeout", "3"];
-    assert_eq!(database.run_until_code(&dump, 0).lines().len(), ITEMS, "a dump needs no quorum");
+    assert_eq!(database.run_when_available(&dump).lines().len(), ITEMS, "a dump needs no quorum");
     let text = database.run(&["node", "remove", "1", "2", "--lost", "--yes"]).ok();
     assert!(text.contains("too few nodes are left"), "{text}");
 

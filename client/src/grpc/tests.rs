@@ -255,7 +255,7 @@ async fn a_call_to_any_node_passes_over_a_frozen_one() {
         rpc.send(v1::DescribeClusterRequest {}).await
     };
     let mut cluster = describe(2).await;
-    if cluster.is_err() {
+    if cluster.as_ref().is_err_and(|error| error.kind() == ErrorKind::DeadlineExceeded) {
         // On a busy machine, the other node can time out, too.
         cluster = describe(30).await;
     }

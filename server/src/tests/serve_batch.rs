@@ -12,6 +12,7 @@ use stator_model::{AttributeValue, EncodedItem, ErrorKind, Item};
 use stator_server_data::config::NodeConfig;
 
 use crate::node::Node;
+use crate::testing::is_timeout;
 
 /// The timeout of a batch with an unavailable partition.
 const TIME: Duration = Duration::from_secs(2);
@@ -74,7 +75,7 @@ async fn until_answered<T>(batch: impl AsyncFn() -> stator_model::Result<T>) -> 
     loop {
         match batch().await {
             Ok(answer) => return answer,
-            Err(error) => assert!(begun.elapsed() < PATIENCE, "{error}"),
+            Err(error) => assert!(is_timeout(&error) && begun.elapsed() < PATIENCE, "{error}"),
         }
     }
 }

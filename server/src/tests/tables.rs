@@ -116,7 +116,7 @@ async fn a_table_waits_for_all_nodes_that_its_replicas_need() {
         node.inner.service.records(&cx).delete(own).await.expect("deleted");
         let brief = node.inner.service.background_context(Duration::from_millis(500));
         match node.inner.tables.active_nodes(&brief).await {
-            Err(refused) if refused.kind() == ErrorKind::LimitExceeded => break refused,
+            Err(refused) if !crate::testing::is_timeout(&refused) => break refused,
             other => {
                 assert!(!cx.left(node.inner.clock.monotonic_ns()).is_zero(), "{:?}", other.err());
             }

@@ -170,7 +170,7 @@ pub(crate) async fn expired_items_can_be_hidden_at_once(deployment: Deployment) 
     ttl.clone().hide_expired(true).send().await.expect("hiding enabled");
     // Nodes apply the setting within one or two seconds.
     let seconds = || SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs();
-    let mut life = 4;
+    let (mut life, wait) = (4, Wait::start());
     let ends = loop {
         let ends = seconds() + life;
         for id in 0..10 {
@@ -182,6 +182,7 @@ pub(crate) async fn expired_items_can_be_hidden_at_once(deployment: Deployment) 
             break ends;
         }
         // On a busy machine, the items can expire before the scan.
+        wait.again("the items expire before the scan").await;
         life *= 2;
     };
     while seconds() < ends {

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rustix::process::Signal;
-use stator::{GrpcTransport, KeyType, RetryPolicy, Since};
+use stator::{KeyType, Since};
 use stator_test_support::cluster::cluster;
 use stator_test_support::process::{Database, Running, directory, eventually, signal};
 
 use super::bucket::Bucket;
 use super::*;
-use crate::in_process::patient_client;
+use crate::in_process::connect_patiently;
 
 const ACCOUNTS: i64 = 8;
 const TABLES: [&str; 2] = ["checking", "savings"];
@@ -32,10 +32,9 @@ pub(super) async fn start_with(
     command.env("STATOR_REQUEST_TIMEOUT", "60s").envs(variables.iter().copied());
     command.env("AWS_ACCESS_KEY_ID", "dummy").env("AWS_SECRET_ACCESS_KEY", "dummy");
     let supervisor = Running::start(command);
-    let endpoints = supervisor.endpoints();
-    let transport = GrpcTransport::builder().endpoints(endpoints.clone()).build().expect("valid");
-    let client = patient_client(transport, RetryPolicy::default());
-    (supervisor, Database::at(endpoints.join(",")), client)
+    let endpoints = supervisor.endpoints().join(",");
+    let client = connect_patiently(&endpoints);
+    (supervisor, Database::at(endpoints), client)
 }
 
 pub(super) fn run(database: &Database, command: &str) -> String {
@@ -105,8 +104,7 @@ async fn lose_and_restore(store: &str) {
     let earlier = audit(&client, ["old-c", "old-s"]).await;
     assert!(!earlier.is_empty());
     // A restore needs only a quorum, so the third copies may still be catching up.
-    let check = || database.run(&["status", "--check"]);
-    assert!(eventually(|| check().code == Some(0)), "{:?}", check());
+    database.wait_until_healthy();
     assert!(run(&database, "status").contains("recovery of 2 tables"));
 
     for pid in supervisor.ready["pids"].as_array().expect("a list") {

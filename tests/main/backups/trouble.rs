@@ -186,7 +186,7 @@ fn writes_continue_while_the_store_is_gone_and_reach_it_afterwards() {
         database.run(&["item", "put", "music", "--item", r#"{"id": 3}"#]).ok();
         assert!(eventually(|| metric(&node, "stator_backup_age_seconds") >= 4));
     });
-    assert!(eventually(|| check().code == Some(0)));
+    database.wait_until_healthy();
     assert!(eventually(|| metric(&node, "stator_backup_age_seconds") < 4));
     let restored = database.run(&["restore", "music", "--to", "now"]).ok();
     assert!(restored.starts_with("restored music-restored: 3 items"), "{restored}");

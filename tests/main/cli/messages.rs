@@ -116,13 +116,13 @@ pub(crate) fn silent_server() -> String {
 fn an_uncertain_write_has_its_own_exit_code() {
     let database = Database::at(silent_server());
     let put = ["item", "put", "music", "--item", "{}", "--timeout", "1"];
-    let message = database.run_until_code(&put, 4).refused(4);
+    let message = database.run_when_available(&put).refused(4);
     assert!(
         message.contains("UncertainException") && message.contains("read the item"),
         "{message}"
     );
     let create = ["table", "create", "music", "--key", "artist:S", "--timeout", "1"];
-    let message = database.run_until_code(&create, 4).refused(4);
+    let message = database.run_when_available(&create).refused(4);
     assert!(message.contains("stator table describe music"), "{message}");
     assert!(!message.contains("read the item"), "{message}");
     assert!(database.run(&["--help"]).ok().contains("4 a write may have been applied"));

@@ -45,8 +45,7 @@ impl Cluster {
 
     fn status(&self, node: usize) -> Value {
         // The command fails for a moment while a full node hands over the catalog's leadership.
-        self.newest().run_until_code(&["status", "--output", "json"], 0).json()["nodes"][node - 1]
-            .take()
+        self.newest().run_until_ok(&["status", "--output", "json"]).json()["nodes"][node - 1].take()
     }
 
     /// Fills a node's disk, and waits until `stator status` reports it.

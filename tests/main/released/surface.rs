@@ -290,7 +290,7 @@ fn exit_codes_are_unchanged() {
     unreachable.run(&["table", "list", "--timeout", "1"]).refused(3);
     let silent_server = Database::at(silent_server());
     let put = ["item", "put", "songs", "--item", key, "--timeout", "1"];
-    silent_server.run_until_code(&put, 4).refused(4);
+    silent_server.run_when_available(&put).refused(4);
 }
 
 #[test]

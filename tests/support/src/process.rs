@@ -316,20 +316,32 @@ impl Database {
         self.run_with(arguments, "")
     }
 
-    /// Repeats a command until it has this exit code, and returns the last result. On a busy
-    /// machine, a short `--timeout` can end before the command has connected.
+    /// Repeats a command while it reports that the database is unavailable. On a busy machine, a
+    /// short `--timeout` can end before the command has connected.
     #[track_caller]
-    pub fn run_until_code(&self, arguments: &[&str], code: i32) -> CommandResult {
+    pub fn run_when_available(&self, arguments: &[&str]) -> CommandResult {
+        self.run_until(arguments, |code| code != Some(3))
+    }
+
+    /// Repeats a command until it succeeds.
+    #[track_caller]
+    pub fn run_until_ok(&self, arguments: &[&str]) -> CommandResult {
+        let result = self.run_until(arguments, |code| code == Some(0));
+        assert_eq!(result.code, Some(0), "{result:?}");
+        result
+    }
+
+    #[track_caller]
+    fn run_until(&self, arguments: &[&str], is_final: fn(Option<i32>) -> bool) -> CommandResult {
         let mut last = None;
-        eventually(|| last.insert(self.run(arguments)).code == Some(code));
+        eventually(|| is_final(last.insert(self.run(arguments)).code));
         last.expect("at least one attempt")
     }
 
     /// Waits until `stator status --check` finds no problem.
     #[track_caller]
     pub fn wait_until_healthy(&self) {
-        let check = self.run_until_code(&["status", "--check"], 0);
-        assert_eq!(check.code, Some(0), "{check:?}");
+        self.run_until_ok(&["status", "--check"]);
     }
 
     /// Starts a command whose standard output and error are pipes.

@@ -283,11 +283,13 @@ async fn reading_trimmed_changes_fails() {
     };
     assert_eq!(missed.kind(), ErrorKind::TrimmedDataAccess);
     // A new reader starts behind the trimmed records and gets all later ones.
+    let mut last = 2;
     let changes = loop {
+        last += 1;
         let begin = iterator(&node, &arn, &shard, ShardIteratorType::TrimHorizon, None).await;
         let page = records(&node, begin.expect("an iterator"), None).await.expect("records");
         assert_eq!(page.records, []);
-        put(&node, "orders", "a", "3").await;
+        put(&node, "orders", "a", &last.to_string()).await;
         match records(&node, page.next_shard_iterator.expect("more"), None).await {
             // On a busy machine, the new change can expire before it is read.
             Err(error) if error.kind() == ErrorKind::TrimmedDataAccess => {
@@ -298,7 +300,7 @@ async fn reading_trimmed_changes_fails() {
     };
     assert_eq!(
         changes.iter().map(|it| value(it.new_image.as_ref())).collect::<Vec<_>>(),
-        [Some("3".into())]
+        [Some(last.to_string())]
     );
     cluster.wait_equal().await;
 }
