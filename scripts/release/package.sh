@@ -23,6 +23,10 @@ for argument; do
   esac
 done
 program=${STATOR:+$(realpath "$STATOR")}
+if [[ $program == */debug/stator || ($program && $("$program" --version) == *"made for tests") ]]; then
+  echo "error: $program is a debug build or made for tests: build it with \`cargo build --release\`" >&2
+  exit 2
+fi
 cd "$(dirname "$0")/../.."
 # shellcheck source=scripts/check/sdks/install.sh
 source scripts/check/sdks/install.sh

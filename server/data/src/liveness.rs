@@ -17,6 +17,8 @@ const DEAD_AFTER: Duration = Duration::from_secs(10);
 /// A node that was silent for this long cannot be reached: connected nodes send a message each
 /// second.
 pub const UNREACHABLE_AFTER: Duration = Duration::from_millis(2500);
+/// A message counts as recent for this long, which exceeds the pauses between a request's attempts.
+const RECENT_MS: u64 = 100;
 
 /// When this node last heard the others. All times are from the node's monotonic clock, in
 /// nanoseconds.
@@ -63,6 +65,11 @@ impl NodeLiveness {
             true => Liveness::Dead,
         };
         (liveness, silent_ms)
+    }
+
+    /// Whether a node has just sent something, so that it is neither paused nor cut off.
+    pub fn was_just_heard(&self, node: NodeId, now_ns: u64) -> bool {
+        self.of(node, now_ns).1 < RECENT_MS
     }
 
     /// Whether a node has been silent for so long that it cannot be reached.

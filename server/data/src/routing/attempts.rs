@@ -125,11 +125,10 @@ impl Candidates {
         Self { named: None, last: None, silent: None, next_member: 0, generation: None }
     }
 
-    /// Records the leader that the last answer named. If this node cannot reach that leader, clears
-    /// `silent`, so that the leader can be retried through a relay node.
-    pub const fn set_named(&mut self, leader: Option<NodeId>, is_unreachable: bool) {
+    /// Records the leader that the last answer named, and whether to try it even if it was silent.
+    pub const fn set_named(&mut self, leader: Option<NodeId>, may_retry: bool) {
         self.named = leader;
-        if is_unreachable {
+        if may_retry {
             self.silent = None;
         }
     }

@@ -440,10 +440,13 @@ impl Router {
                 return Err(not_here(leader));
             }
             Miss::NotHere(_) => {
-                // If another node still reaches a leader that this one cannot reach, the request is
-                // sent through that node.
-                let is_unreachable = leader.is_some_and(|leader| self.is_unreachable(leader));
-                attempts.candidates.set_named(leader, is_unreachable);
+                // A leader that still sends messages was only slow. An unreachable one gets the
+                // request through another node.
+                let may_retry = leader.is_some_and(|leader| {
+                    self.liveness.was_just_heard(leader, self.clock.monotonic_ns())
+                        || self.is_unreachable(leader)
+                });
+                attempts.candidates.set_named(leader, may_retry);
             }
             Miss::NoAnswer(node) => attempts.candidates.set_silent(node),
             Miss::StaleRoute => self.drop_stale_table(table, partition.group, attempts.cx()),

@@ -356,6 +356,19 @@ impl SnapshotHold {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rebuild_resumes_after_a_crash() {
+    // On a busy machine, the snapshot can arrive between two checks.
+    for _ in 0..5 {
+        if let Some(cluster) = crash_three_times_during_a_rebuild().await {
+            check_rebuilt(&cluster, LARGE).await;
+            assert!(has_file(&cluster, "engine.aside-1") && !has_file(&cluster, "engine.aside-2"));
+            return;
+        }
+    }
+    panic!("each rebuild finished too early");
+}
+
+/// Returns `None` if the rebuild finishes before a crash.
+async fn crash_three_times_during_a_rebuild() -> Option<Cluster> {
     let mut cluster = Cluster::start(3, slow_snapshots).await;
     fill(&cluster, LARGE).await;
     crash_and_rebuild(&mut cluster).await;
@@ -368,15 +381,16 @@ async fn a_rebuild_resumes_after_a_crash() {
             bytes > 0 || !rebuild_marker(&cluster).exists()
         })
         .await;
-        assert!(rebuild_marker(&cluster).exists(), "the rebuild finished too early");
         let unready = cluster.node(2).unready();
-        assert!(unready.iter().any(|why| why.contains("missing their data")), "{unready:?}");
         cluster.crash(2).await;
+        if !rebuild_marker(&cluster).exists() {
+            return None;
+        }
+        assert!(unready.iter().any(|why| why.contains("missing their data")), "{unready:?}");
         cluster.restart(2).await;
         assert!(cluster.node(2).former_engine().is_some(), "the rebuild should be in progress");
     }
-    check_rebuilt(&cluster, LARGE).await;
-    assert!(has_file(&cluster, "engine.aside-1") && !has_file(&cluster, "engine.aside-2"));
+    Some(cluster)
 }
 
 /// The first characters of an item's value, from an eventually consistent read. `None` if the read

@@ -3,11 +3,12 @@
 
 use std::net::SocketAddr;
 
-use stator_model::api::{DeleteTable, DescribeTable};
+use stator_model::api::{DeleteTable, DescribeTable, GetItem};
 use stator_model::sync::Mutex;
 use stator_model::{AttributeValue, Item};
 use stator_proto::peer::v1 as wire;
 use stator_server::config::NodeConfig;
+use stator_test_support::faults::FaultFile;
 use stator_test_support::wait::Wait;
 use tokio::sync::watch;
 
@@ -96,4 +97,25 @@ async fn tables_are_created_and_deleted_while_a_node_is_unresponsive() {
     drop(node);
     let replicas = cluster.wait_equal().await;
     assert_eq!(replicas.len(), 3, "the catalog and two partitions: {replicas:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 8)]
+async fn a_read_returns_to_a_leader_that_has_answered_it_too_late() {
+    let dir = tempfile::tempdir().expect("a directory");
+    // Only the first read of a key is slow. This delay lets the nodes cache their own keys.
+    let faults = FaultFile::in_dir(dir.path(), "read_delay_ms = 1");
+    let cluster = Cluster::start(3, |config| config.faults = Some(faults.path())).await;
+    cluster.create_table("music").await;
+    for number in 0..3 {
+        get(&cluster.node(number), "music", "song").await;
+    }
+    faults.set("read_delay_ms = 1200");
+    // The nodes poll the file.
+    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    for number in 0..3 {
+        let (table_name, key) = ("music".into(), key(&number.to_string()));
+        let get = GetItem { table_name, key, consistent_read: true, ..GetItem::default() };
+        call_patiently(&cluster.node(number), get).await.expect("read");
+    }
+    faults.set("");
 }
