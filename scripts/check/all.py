@@ -149,7 +149,7 @@ def select(checks: list[Check], short: list[Check]) -> tuple[list[Check], bool]:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("names", nargs="*", metavar="NAME", help="run only these checks")
-    parser.add_argument("--short", action="store_true", help="run the part that fits in 30 minutes")
+    parser.add_argument("--short", action="store_true", help="run a part: 30 minutes, once built")
     parser.add_argument("--list", action="store_true", help="list the checks, and run nothing")
     arguments = parser.parse_args()
     if unknown := set(arguments.names) - {it.name for it in checks}:
