@@ -16,6 +16,10 @@ use crate::{Metric, NO_ID};
 const MAGIC: &[u8] = b"SVG";
 /// A node is linked again if more than one in this many of its targets are missing.
 const TOLERATED_LOSS: usize = 5;
+/// The nodes that a save copies at a time. Writes wait meanwhile.
+const PIECE_NODES: u32 = 256;
+/// The bytes of a node's hash and count.
+const NODE_HEAD_BYTES: usize = 9;
 
 fn header(nodes: &Nodes) -> Vec<u8> {
     // Version 1 links by products. Both programs rebuild such a graph of the other one.
@@ -28,28 +32,68 @@ fn append_checksum(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes
 }
 
-/// Encodes the nodes whose links are complete. No step may run meanwhile.
-pub(crate) fn save(graph: &Graph) -> Vec<u8> {
-    let nodes = graph.nodes();
-    let pending = graph.backlog().pending.clone();
-    let is_complete = |node: &u32| nodes.is_linked(*node) && !pending.contains(node);
-    let saved: Vec<u32> = (0..nodes.id_limit()).filter(is_complete).collect();
-    if saved.is_empty() {
-        return Vec::new();
+/// Encodes the nodes whose links are complete, in pieces.
+///
+/// Writes may run between the pieces, because they never change or free a linked node. No step of
+/// the graph may run before the last piece.
+pub(crate) struct GraphEncoder {
+    /// Its targets are ids until [`finish`](Self::finish).
+    bytes: Vec<u8>,
+    header_bytes: usize,
+    /// The position of each id that the pieces have covered, or `NO_ID`.
+    positions: Vec<u32>,
+    saved_count: u32,
+    id_limit: u32,
+}
+
+impl GraphEncoder {
+    pub(crate) fn new(nodes: &Nodes) -> Self {
+        let (mut bytes, id_limit) = (header(nodes), nodes.id_limit());
+        // A piece must not take the time to move all earlier ones.
+        bytes.reserve(nodes.len() * (NODE_HEAD_BYTES + 4 * MAX_LINKS));
+        let positions = Vec::with_capacity(id_limit as usize);
+        Self { header_bytes: bytes.len(), bytes, positions, saved_count: 0, id_limit }
     }
-    let mut positions = vec![NO_ID; nodes.id_limit() as usize];
-    for (&node, position) in saved.iter().zip(0..) {
-        positions[node as usize] = position;
+
+    pub(crate) fn has_more(&self) -> bool {
+        self.positions.len() < self.id_limit as usize
     }
-    let mut bytes = header(nodes);
-    for node in saved {
-        bytes.extend(nodes.hash(node).to_le_bytes());
-        bytes.push(nodes.links(node).count() as u8);
-        for target in nodes.links(node) {
-            bytes.extend(positions[target as usize].to_le_bytes());
+
+    pub(crate) fn copy_piece(&mut self, graph: &Graph) {
+        let (nodes, start) = (graph.nodes(), self.positions.len() as u32);
+        let end = start.saturating_add(PIECE_NODES).min(self.id_limit);
+        let pending: Vec<u32> = graph.backlog().pending.range(start..end).copied().collect();
+        for node in start..end {
+            // Writes can empty a graph that has no links, and its ids then start again.
+            if node >= nodes.id_limit() || !nodes.is_linked(node) || pending.contains(&node) {
+                self.positions.push(NO_ID);
+                continue;
+            }
+            self.positions.push(self.saved_count);
+            self.saved_count += 1;
+            self.bytes.extend(nodes.hash(node).to_le_bytes());
+            self.bytes.push(nodes.links(node).count() as u8);
+            for target in nodes.links(node) {
+                self.bytes.extend(target.to_le_bytes());
+            }
         }
     }
-    append_checksum(bytes)
+
+    /// Returns the file, or no bytes if it would have no node.
+    pub(crate) fn finish(mut self) -> Vec<u8> {
+        if self.saved_count == 0 {
+            return Vec::new();
+        }
+        let mut end = self.header_bytes;
+        while end < self.bytes.len() {
+            let start = end + NODE_HEAD_BYTES;
+            end = start + 4 * usize::from(self.bytes[start - 1]);
+            for target in self.bytes[start..end].as_chunks_mut::<4>().0 {
+                *target = self.positions[u32::from_le_bytes(*target) as usize].to_le_bytes();
+            }
+        }
+        append_checksum(self.bytes)
+    }
 }
 
 /// Restores the links of a graph that has none, and returns the number of nodes that need no step.
@@ -125,5 +169,7 @@ pub fn fuzz_graph(input: &[u8]) {
         graph.remove(node);
         graph.step();
     }
-    assert!(save(&graph).is_empty());
+    let mut encoder = GraphEncoder::new(graph.nodes());
+    encoder.copy_piece(&graph);
+    assert!(encoder.finish().is_empty());
 }

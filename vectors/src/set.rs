@@ -1,6 +1,7 @@
 //! A set of keyed vectors that threads share.
 //!
 //! Writes take the lock exclusively, for microseconds. Searches and the slow work on links share it.
+//! A waiting write blocks new searches, so a save releases the lock after each small piece.
 
 use std::fmt;
 use std::sync::atomic::AtomicUsize;
@@ -21,6 +22,9 @@ pub struct VectorSet {
     contents: RwLock<Contents>,
     /// Held while links are changed or saved. It is taken before `contents`.
     builder: Mutex<()>,
+    /// Held by a write or a save while it waits for `contents`. That lock is not fair: a save would
+    /// take it again before the waiting write wakes up.
+    next_turn: Mutex<()>,
     len: AtomicUsize,
     backlog: AtomicUsize,
     heap_bytes: AtomicUsize,
@@ -53,6 +57,7 @@ impl VectorSet {
             dimensions,
             contents: RwLock::new(Contents { entries: Entries::default(), graph }),
             builder: Mutex::default(),
+            next_turn: Mutex::default(),
             len: AtomicUsize::default(),
             backlog: AtomicUsize::default(),
             heap_bytes: AtomicUsize::default(),
@@ -137,10 +142,26 @@ impl VectorSet {
     }
 
     /// Serializes the graph's edges with a checksum, or returns no bytes if the graph is empty.
-    /// Blocks writes until it returns.
+    /// Writes and searches continue meanwhile.
     pub fn save_graph(&self) -> Vec<u8> {
+        self.save_graph_with(|| {})
+    }
+
+    /// Calls `during_piece` under the lock of each piece, so that a test can pause the save.
+    pub(crate) fn save_graph_with(&self, mut during_piece: impl FnMut()) -> Vec<u8> {
         let _builder = self.lock_builder();
-        saved::save(&self.read().graph)
+        let mut encoder = saved::GraphEncoder::new(self.read().graph.nodes());
+        while encoder.has_more() {
+            let contents = self.lock_in_turn(|| self.read());
+            encoder.copy_piece(&contents.graph);
+            during_piece();
+        }
+        encoder.finish()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn has_waiting_write(&self) -> bool {
+        self.next_turn.try_lock().is_err()
     }
 
     /// Restores saved links of any age, and returns the number of vectors that leave the backlog.
@@ -168,12 +189,18 @@ impl VectorSet {
         self.builder.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn lock_in_turn<G>(&self, lock: impl FnOnce() -> G) -> G {
+        let _turn = self.next_turn.lock().unwrap_or_else(PoisonError::into_inner);
+        lock()
+    }
+
     fn read(&self) -> RwLockReadGuard<'_, Contents> {
         self.contents.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn write<T>(&self, change: impl FnOnce(&mut Contents) -> T) -> T {
-        let mut contents = self.contents.write().unwrap_or_else(PoisonError::into_inner);
+        let mut contents =
+            self.lock_in_turn(|| self.contents.write().unwrap_or_else(PoisonError::into_inner));
         let result = change(&mut contents);
         if contents.graph.nodes().len() == 0 {
             // Frees the capacity of the maps.

@@ -1,5 +1,9 @@
-//! The task that creates, fills, saves and drops the caches of a node. They take turns on one
-//! thread. Searches are right whether or not it keeps up.
+//! The task that creates, fills, saves and drops the caches of a node. Searches are right whether
+//! or not it keeps up.
+//!
+//! It works in rounds, with at most one step for each cache. Only linking runs on several threads:
+//! the memory of links is counted when their vectors are loaded. All other steps run one at a time,
+//! because loads share the budget, and saves share a temporary file.
 //!
 //! Loading stops at seven eighths of the budget, and writes may use the rest. Above the budget, the
 //! largest cache is dropped, and then loaded as far as it fits.
@@ -9,10 +13,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use stator_storage::engine::Engine;
 
 use super::cache::Cache;
 use super::files::{GraphFiles, GraphName};
+use crate::runtime::Runtime;
 use crate::{Replicas, Resources};
 
 /// How often an idle builder checks for new and removed replicas.
@@ -20,8 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The least time between two saves of a cache, and between two loads of the same data.
 pub(super) const PAUSE_NS: u64 = 10_000_000_000;
 
-/// Runs until it is cancelled. Graphs are saved in `dir`.
-pub async fn run(node: Arc<Resources>, dir: Option<PathBuf>) {
+/// Runs until it is cancelled. Graphs are saved in `dir`, and linked on up to `threads` threads.
+pub async fn run(node: Arc<Resources>, dir: Option<PathBuf>, threads: usize) {
     let files = GraphFiles::open(dir, node.disk_space.clone());
     let builder = Arc::new(Builder {
         replicas: node.replicas.clone(),
@@ -34,13 +41,7 @@ pub async fn run(node: Arc<Resources>, dir: Option<PathBuf>) {
         if steps.is_empty() {
             node.runtime.timeout(POLL_INTERVAL, node.replicas.vectors.wake.notified()).await;
         }
-        for step in steps {
-            let (builder, running) = (builder.clone(), step.clone());
-            let result = node.runtime.run_blocking(move || builder.execute(running)).await;
-            if let (Err(error), BuildStep::Advance(cache)) = (result, step) {
-                cache.fail(&error);
-            }
-        }
+        builder.run_round(&node.runtime, steps, threads).await;
     }
 }
 
@@ -56,7 +57,10 @@ pub(super) struct Builder {
 /// Work that may block.
 #[derive(Clone)]
 pub(super) enum BuildStep {
-    Advance(Arc<Cache>),
+    /// Loads vectors, or reads the saved graphs.
+    Load(Arc<Cache>),
+    /// Applies the written keys, and links or unlinks vectors.
+    Link(Arc<Cache>),
     Save(Arc<Cache>),
     Drop(Arc<Cache>),
     DeleteFile(GraphName),
@@ -88,11 +92,10 @@ impl Builder {
             if progress.has_unsaved && now_ns >= cache.saved_ns.load(Relaxed) + PAUSE_NS {
                 cache.saved_ns.store(now_ns, Relaxed);
                 steps.push(BuildStep::Save(cache));
-            } else if (!progress.is_loaded && has_room)
-                || !progress.has_read_files
-                || progress.backlog + cache.written_count() > 0
-            {
-                steps.push(BuildStep::Advance(cache));
+            } else if (!progress.is_loaded && has_room) || !progress.has_read_files {
+                steps.push(BuildStep::Load(cache));
+            } else if progress.backlog + cache.written_count() > 0 {
+                steps.push(BuildStep::Link(cache));
             }
         }
         if !needs_files {
@@ -102,22 +105,48 @@ impl Builder {
         steps
     }
 
+    /// Runs the steps of one plan, and returns when all have ended.
+    pub(super) async fn run_round(
+        self: &Arc<Self>,
+        runtime: &Runtime,
+        steps: Vec<BuildStep>,
+        threads: usize,
+    ) {
+        let (links, others): (Vec<_>, Vec<_>) =
+            steps.into_iter().partition(|step| matches!(step, BuildStep::Link(_)));
+        for step in others {
+            self.run_step(runtime, step).await;
+        }
+        let mut running = FuturesUnordered::new();
+        for step in links {
+            running.push(self.run_step(runtime, step));
+            if running.len() >= threads {
+                running.next().await;
+            }
+        }
+        while running.next().await.is_some() {}
+    }
+
+    async fn run_step(self: &Arc<Self>, runtime: &Runtime, step: BuildStep) {
+        let (builder, running) = (self.clone(), step.clone());
+        let result = runtime.run_blocking(move || builder.execute(running)).await;
+        if let (Err(error), BuildStep::Load(cache) | BuildStep::Link(cache)) = (result, step) {
+            cache.fail(&error);
+        }
+    }
+
     pub(super) fn execute(&self, step: BuildStep) {
         match step {
-            BuildStep::Advance(cache) => {
+            BuildStep::Load(cache) => {
                 let before = cache.progress();
                 let room = if before.is_loaded { 0 } else { self.room() };
-                cache.advance(self.engine.as_ref(), &self.files, room);
-                if !cache.has_failed() {
-                    let progress = cache.progress();
-                    let step = self.replicas.vectors.steps.fetch_add(1, Relaxed) + 1;
-                    cache.history.lock().record_step(step, progress);
-                }
+                self.advance(&cache, room);
                 if room > 0 {
                     let added = cache.progress().bytes.saturating_sub(before.bytes);
                     self.overshoot.store(added.saturating_sub(room), Relaxed);
                 }
             }
+            BuildStep::Link(cache) => self.advance(&cache, 0),
             BuildStep::Save(cache) => cache.save(&self.files),
             BuildStep::Drop(cache) => {
                 let (vectors, group) = (&self.replicas.vectors, cache.spec.group);
@@ -129,6 +158,15 @@ impl Builder {
                 cache.close(&self.files);
             }
             BuildStep::DeleteFile(name) => self.files.delete(name),
+        }
+    }
+
+    fn advance(&self, cache: &Cache, room: u64) {
+        cache.advance(self.engine.as_ref(), &self.files, room);
+        if !cache.has_failed() {
+            let progress = cache.progress();
+            let step = self.replicas.vectors.steps.fetch_add(1, Relaxed) + 1;
+            cache.history.lock().record_step(step, progress);
         }
     }
 

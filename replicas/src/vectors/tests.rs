@@ -1,6 +1,7 @@
 //! Searches equal an exact scan, whatever happens to the replica and however far its cache is.
 
 mod fixture;
+mod threads;
 
 use std::fs;
 use std::path::PathBuf;

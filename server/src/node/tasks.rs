@@ -41,7 +41,7 @@ impl Node {
         let children = async move { lifecycle.start_children().await };
         tasks.push(("the start of split partitions", children.boxed()));
         let graphs = node.dir.as_ref().map(|dir| dir.path().join("graphs"));
-        let graphs = stator_replicas::vectors::run(resources.clone(), graphs);
+        let graphs = stator_replicas::vectors::run(resources.clone(), graphs, graph_threads());
         tasks.push(("the building of graphs", graphs.boxed()));
         tasks.extend(membership.tasks());
         let (old_engine, inspector) = (self.old_engine.clone(), loops.damage.clone());
@@ -112,6 +112,16 @@ impl Node {
             }
         })));
     }
+}
+
+/// The most graphs that a node links at once. From four cores on, half of them stay free for requests.
+fn graph_threads() -> usize {
+    // A simulation must not depend on the real machine.
+    if stator_machine::simulated().is_some() {
+        return 2;
+    }
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    (cores / 2).clamp(2, 16).min(cores)
 }
 
 pub(super) fn upkeep_of(node: &Membership) -> Upkeep {

@@ -1,6 +1,11 @@
 //! Saved graphs: current, old and damaged ones.
 
+use std::thread::{self, ScopedJoinHandle};
+use std::time::{Duration, Instant};
+
 use super::*;
+use crate::graph::Graph;
+use crate::saved::GraphEncoder;
 use crate::{VectorError, fuzz_graph};
 
 #[test]
@@ -22,6 +27,57 @@ fn a_saved_graph_of_any_age_keeps_the_recall() {
         assert_eq!(restored + restarted.set.backlog(), LARGE as usize);
         restarted.set.build(700_usize.saturating_sub(restored));
         restarted.assert_recall(100, || random.vector(8));
+    }
+}
+
+/// A replica's search first applies the written keys, so it stalls if a write does.
+#[test]
+fn a_write_and_its_search_wait_for_only_one_piece_of_a_save() {
+    let mut random = Random(5);
+    let checked = CheckedSet::large(Metric::Euclidean, || random.vector(2));
+    let set = &checked.set;
+    set.build(600);
+    let undisturbed = set.save_graph();
+    let (mut pieces, deadline) = (0_u32, Instant::now() + Duration::from_secs(120));
+    let saved = thread::scope(|scope| {
+        let mut search: Option<ScopedJoinHandle<'_, SearchResult>> = None;
+        set.save_graph_with(|| {
+            assert_eq!(set.len(), (LARGE + pieces) as usize, "the save has overtaken a write");
+            if let Some(search) = search.take() {
+                assert_eq!(search.join().unwrap().neighbors[0].score, 0.0);
+            }
+            let (key, vector) = ((LARGE + pieces).to_be_bytes(), random.vector(2));
+            search = Some(scope.spawn(move || {
+                set.put(&key, &vector, &[0]).unwrap();
+                set.search(&Search::new(&vector, 1)).unwrap()
+            }));
+            while !set.has_waiting_write() {
+                assert!(Instant::now() < deadline, "the write does not wait for its turn");
+                thread::sleep(Duration::from_millis(1));
+            }
+            pieces += 1;
+        })
+    });
+    assert!(pieces >= 4, "{pieces} pieces");
+    assert_eq!(saved, undisturbed);
+}
+
+#[test]
+fn removing_all_nodes_during_a_save_does_not_change_the_file() {
+    for linked in [0, 300] {
+        let (mut random, mut graph) = (Random(6), Graph::new(Metric::Euclidean, 2));
+        (0..LARGE).for_each(|_| _ = graph.find_or_add(&random.vector(2)));
+        assert!((0..linked).all(|_| graph.step().is_some()));
+        let [undisturbed, saved] = [0, LARGE].map(|removed| {
+            let mut encoder = GraphEncoder::new(graph.nodes());
+            encoder.copy_piece(&graph);
+            (0..removed).for_each(|node| graph.remove(node));
+            while encoder.has_more() {
+                encoder.copy_piece(&graph);
+            }
+            encoder.finish()
+        });
+        assert_eq!(saved, undisturbed);
     }
 }
 

@@ -58,17 +58,17 @@ pub(super) struct Fixture {
     leader: PartitionApplier,
     follower: PartitionApplier,
     engine: Arc<MemoryEngine>,
-    pub(super) builder: Builder,
+    pub(super) builder: Arc<Builder>,
     pub(super) dir: TempDir,
     pub(super) now_ns: u64,
 }
 
-fn new_builder(engine: &Arc<MemoryEngine>, dir: &TempDir) -> Builder {
+fn new_builder(engine: &Arc<MemoryEngine>, dir: &TempDir) -> Arc<Builder> {
     let replicas = Arc::new(Replicas::default());
     replicas.vectors.set_budget(u64::MAX);
     let disk_space = Arc::new(DiskSpace::new(None, 0, Arc::new(RealClock)));
     let files = GraphFiles::open(Some(dir.path().to_owned()), disk_space);
-    Builder { replicas, engine: engine.clone(), files, overshoot: 0.into() }
+    Arc::new(Builder { replicas, engine: engine.clone(), files, overshoot: 0.into() })
 }
 
 impl Fixture {
@@ -108,8 +108,13 @@ impl Fixture {
     }
 
     fn register(&self) {
+        self.register_as(self.spec.group);
+    }
+
+    /// Adds a replica of `group` that reads the follower's entries.
+    pub(super) fn register_as(&self, group: GroupId) {
         self.builder.replicas.insert(Arc::new(Replica {
-            spec: self.spec.clone(),
+            spec: Arc::new(PartitionSpec { group, ..(*self.spec).clone() }),
             view: Arc::default(),
             data: self.follower.data_generation(),
             host: crate::mailbox::mailbox(1).0,
