@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 use crate::{Measure as _, embedded};
 
 /// Measures a hit, and the time from the start of another client's put until the cache shows it.
-/// Each put directly follows a poll, which is the worst case.
+/// Each put directly follows a poll, which is the worst case on a table that is not idle.
 fn measure_cache(criterion: &mut Criterion, runtime: &Runtime, client: &Client) {
     const TABLE: &str = "cached";
     let put = |text: &str| client.put_item().table_name(TABLE).item("id", "a").item("text", text);

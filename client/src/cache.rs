@@ -140,6 +140,9 @@ impl ItemCacheBuilder {
     }
 
     /// Sets the pause between two reads of the stream. The default is 20 ms.
+    ///
+    /// After 50 reads without a change, the pause is up to 20 times as long, and at most a third of
+    /// [`age_max`](Self::age_max). The next change resets it.
     pub fn poll_interval(mut self, interval: Duration) -> Self {
         self.poll_interval = interval;
         self

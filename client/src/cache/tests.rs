@@ -18,6 +18,8 @@ use crate::{
 
 const TABLE: &str = "cached";
 const AGE_MAX: Duration = Duration::from_secs(3600);
+/// A fiftieth of the maximum age, as by default.
+const POLL_INTERVAL: Duration = Duration::from_secs(72);
 
 #[derive(Clone, Copy)]
 enum Fault {
@@ -92,8 +94,12 @@ impl Transport for Link {
     }
 }
 
-/// Starts with the value 1 in the database, and a watch that has passed it.
 async fn start() -> (ItemCache, Watcher, Arc<Link>) {
+    start_polling(POLL_INTERVAL).await
+}
+
+/// Starts with the value 1 in the database, and a watch that has passed it.
+async fn start_polling(interval: Duration) -> (ItemCache, Watcher, Arc<Link>) {
     let database = stator::in_memory().await.unwrap().client();
     let create = database.create_table().table_name(TABLE).partition_key("id", KeyType::N);
     create.partitions(2).stream(StreamView::KeysOnly).send().await.unwrap();
@@ -102,7 +108,7 @@ async fn start() -> (ItemCache, Watcher, Arc<Link>) {
     let link = Arc::new(Link { database, fault: Mutex::new(None), held, released });
     link.put(1).await;
     let builder = ItemCache::builder(TABLE, Client::new(Arc::clone(&link)));
-    let table = builder.age_max(AGE_MAX).into_table().unwrap();
+    let table = builder.age_max(AGE_MAX).poll_interval(interval).into_table().unwrap();
     let mut watcher = Watcher::start(Arc::clone(&table)).await.unwrap();
     watcher.step().await.unwrap();
     (ItemCache::new(table, JoinSet::new()), watcher, link)
@@ -234,10 +240,46 @@ async fn a_silent_watch_stops_the_cache() {
 
         link.put(2).await;
         link.inject(Some(Fault::StuckShard));
-        assert_eq!(watcher.step().await.unwrap(), NextStep::Pause);
+        assert_eq!(watcher.step().await.unwrap(), NextStep::Pause(POLL_INTERVAL));
         skip_time();
         assert_eq!(get(&cache).await == Some(2), bug.is_none());
     }
+}
+
+/// Reads the stream `count` times, and lets each pause pass. Returns the sum of the pauses.
+async fn poll(cache: &ItemCache, watcher: &mut Watcher, count: u32) -> Duration {
+    let mut total = Duration::ZERO;
+    for _ in 0..count {
+        let NextStep::Pause(pause) = watcher.step().await.unwrap() else { panic!("no pause") };
+        SKIPPED_MS.set(SKIPPED_MS.get() + pause.as_millis() as u64 + 1);
+        assert!(pause <= AGE_MAX / 3 && cache.stats().is_fresh, "after {pause:?}");
+        total += pause;
+    }
+    total
+}
+
+#[tokio::test]
+async fn an_idle_table_is_read_rarely_until_it_changes() {
+    let (cache, mut watcher, link) = start().await;
+    assert_eq!(get(&cache).await, Some(1));
+    poll(&cache, &mut watcher, 60).await;
+    let time = poll(&cache, &mut watcher, 40).await;
+    assert!(time > 10 * AGE_MAX, "40 reads in {time:?}");
+
+    link.put(2).await;
+    link.inject(Some(Fault::StuckShard));
+    assert_eq!(poll(&cache, &mut watcher, 1).await, POLL_INTERVAL, "a barrier is not reached");
+    link.inject(None);
+    assert_eq!(poll(&cache, &mut watcher, 40).await, 40 * POLL_INTERVAL);
+    assert_eq!(get(&cache).await, Some(2));
+}
+
+#[tokio::test]
+async fn the_poll_interval_limits_the_pause_of_an_idle_table() {
+    let interval = Duration::from_millis(20);
+    let (cache, mut watcher, _link) = start_polling(interval).await;
+    poll(&cache, &mut watcher, 60).await;
+    assert_eq!(poll(&cache, &mut watcher, 1).await, 20 * interval);
 }
 
 fn schema() -> KeySchema {

@@ -25,12 +25,16 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(10);
 /// After so many changes in one answer, more may be waiting, so the watcher does not pause.
 const BUSY_RECORDS: usize = 100;
 const BUSY_BYTES: u64 = 100_000;
+/// After so many consecutive answers without a change, the table is idle.
+const IDLE_READS: u32 = 50;
+/// The longest pause on an idle table, in poll intervals. It matters if barriers are rare.
+const IDLE_INTERVALS_MAX: u32 = 20;
 
 /// What the watcher does after a step.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NextStep {
     Continue,
-    Pause,
+    Pause(Duration),
     Restart,
 }
 
@@ -68,6 +72,8 @@ pub(super) struct Watcher {
     /// The barriers that are not reached yet, the oldest first.
     barriers: Vec<Barrier>,
     last_barrier: Timestamp,
+    /// The number of answers since the last one with a change.
+    empty_reads: u32,
 }
 
 impl Watcher {
@@ -81,7 +87,8 @@ impl Watcher {
         }
         let described = table.client.describe_table().table_name(&table.name).send().await?;
         table.store.write().open(described.table.key_schema, hidden_by.clone());
-        Ok(Self { table, place, hidden_by, barriers: Vec::new(), last_barrier: requested })
+        let barriers = Vec::new();
+        Ok(Self { table, place, hidden_by, barriers, last_barrier: requested, empty_reads: 0 })
     }
 
     /// Runs until the task is aborted.
@@ -90,9 +97,9 @@ impl Watcher {
         loop {
             match self.step().await {
                 Ok(NextStep::Continue) => backoff.reset(),
-                Ok(NextStep::Pause) => {
+                Ok(NextStep::Pause(pause)) => {
                     backoff.reset();
-                    sleep(self.table.poll_interval).await;
+                    sleep(pause).await;
                 }
                 Ok(NextStep::Restart) => self.restart(&mut backoff).await,
                 Err(error) => {
@@ -122,7 +129,7 @@ impl Watcher {
     /// Takes a barrier if one is due, and reads the next changes.
     pub(super) async fn step(&mut self) -> Result<NextStep> {
         let table = &*self.table;
-        if self.last_barrier.age() >= table.age_max / 3 {
+        if self.time_to_barrier().is_zero() {
             let barrier = Barrier::take(table).await?;
             let lags = table.store.read().age() > table.age_max.saturating_add(CATCH_UP_MAX);
             if lags
@@ -149,7 +156,23 @@ impl Watcher {
         }
         let bytes: u64 = answer.records.iter().map(|it| it.size_bytes.min(BUSY_BYTES)).sum();
         let is_busy = answer.records.len() >= BUSY_RECORDS || bytes >= BUSY_BYTES;
-        Ok(if is_busy { NextStep::Continue } else { NextStep::Pause })
+        self.empty_reads =
+            if answer.records.is_empty() { self.empty_reads.saturating_add(1) } else { 0 };
+        Ok(if is_busy { NextStep::Continue } else { NextStep::Pause(self.pause()) })
+    }
+
+    fn time_to_barrier(&self) -> Duration {
+        (self.table.age_max / 3).saturating_sub(self.last_barrier.age())
+    }
+
+    /// The pause before the next read. An idle table's longer pause delays neither taking a barrier
+    /// nor reaching one, so the cache stays fresh.
+    fn pause(&self) -> Duration {
+        let interval = self.table.poll_interval;
+        if self.empty_reads < IDLE_READS || !self.barriers.is_empty() {
+            return interval;
+        }
+        self.time_to_barrier().clamp(interval, interval.saturating_mul(IDLE_INTERVALS_MAX))
     }
 }
 
