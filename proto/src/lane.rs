@@ -50,6 +50,10 @@ pub const PEER_HELLO: [u8; 8] = *b"STPEER1\n";
 /// The greeting on a lane for forwarded requests. A ticket follows, as after [`PEER_HELLO`].
 #[doc(hidden)]
 pub const FORWARD_HELLO: [u8; 8] = *b"STFORW1\n";
+/// Asks a node for a large flow-control window, to send it a snapshot. The node echoes the greeting
+/// to accept, and HTTP/2 follows.
+#[doc(hidden)]
+pub const SNAPSHOT_HELLO: [u8; 8] = *b"STSNAP1\n";
 /// The maximum number of pending calls on a lane for forwarded requests. Further calls use gRPC.
 #[doc(hidden)]
 pub const FORWARDS_MAX: usize = 4096;

@@ -7,8 +7,8 @@ use std::thread;
 use stator_test_workload::runner::{Runner, Trial, verdict};
 
 use crate::{
-    SEEDS, feeds, isolation, jobs, losses, mutations, outdated_record, replay, routes, run_seeds,
-    triggers, unreachable_leader, unrecorded_split, vectors, write_trace, zones,
+    SEEDS, distant_snapshot, feeds, isolation, jobs, losses, mutations, outdated_record, replay,
+    routes, run_seeds, triggers, unreachable_leader, unrecorded_split, vectors, write_trace, zones,
 };
 
 const USAGE: &str = "\
@@ -50,6 +50,7 @@ fn tests() -> Vec<Trial> {
         test("vectors", || vectors::run_seeds(vectors::SEEDS)),
         test("triggers", || triggers::run_seeds(triggers::SEEDS)),
         test("zones", || zones::run_seeds(zones::SEEDS)),
+        test("distant_snapshot", distant_snapshot::run),
         // It also checks the scenario without its planted bug, so it is not ignored.
         test("mutations::unrecorded_split", unrecorded_split::run),
         test("mutations::routing", mutations::find_all).with_ignored_flag(true),

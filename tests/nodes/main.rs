@@ -32,16 +32,18 @@
 //! [`vectors`]: searches after crashes, splits, moves and other events.
 //! [`triggers`]: the delivery of changes through such events.
 //! [`zones`]: distant zones, their loss, and the placement of replicas and leaders.
+//! [`distant_snapshot`]: the bytes that a snapshot keeps in flight.
 //! [`isolation`]: writes on a node that reaches no other one.
 //! [`unreachable_leader`]: requests on nodes that do not reach their leader.
 //! [`mutations`]: the bugs planted in routing.
-//! [`scenario`] runs these twelve.
+//! [`scenario`] runs these thirteen.
 
 #![allow(clippy::print_stdout)]
 
 mod cluster;
 mod commands;
 mod coverage;
+mod distant_snapshot;
 mod feeds;
 mod http;
 mod isolation;

@@ -20,6 +20,8 @@ use crate::machine::World;
 
 /// How many bytes can be in flight in one direction of a connection.
 const CAPACITY: usize = 1 << 20;
+/// The same on a link with a delay, where TCP grows its window.
+const DISTANT_CAPACITY: usize = 16 << 20;
 /// The timeout for connecting over a cut link.
 const CONNECT_MAX: Duration = Duration::from_secs(20);
 
@@ -52,6 +54,13 @@ impl Network {
 
     fn delay_ms(&self, link: Link) -> u64 {
         self.0.lock().delays_ms.get(&link).copied().unwrap_or(0)
+    }
+
+    /// The most bytes that one connection has in flight to a host.
+    pub(crate) fn most_in_flight_to(&self, host: u8) -> usize {
+        let pipes = self.0.lock().pipes.clone();
+        let to_host = pipes.iter().filter_map(Weak::upgrade).filter(|pipe| pipe.link.1 == host);
+        to_host.map(|pipe| pipe.state.lock().bytes).max().unwrap_or(0)
     }
 
     /// Cuts the links between a host and the others in both directions, or repairs them.
@@ -312,7 +321,8 @@ impl SimulatedSocket for Socket {
         if state.is_reader_gone {
             return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
         }
-        if state.bytes < CAPACITY {
+        let capacity = if self.output.delay_ms == 0 { CAPACITY } else { DISTANT_CAPACITY };
+        if state.bytes < capacity {
             return Poll::Ready(Ok(()));
         }
         state.writer = Some(cx.waker().clone());

@@ -273,9 +273,11 @@ async fn only_a_node_of_the_cluster_reaches_the_methods_and_lanes_of_nodes() {
             assert!(answer.contains(why), "{method}: {answer}");
         }
         let greeting = [stator_proto::lane::PEER_HELLO, ticket.name.to_le_bytes()].concat();
-        let mut socket = dialer.connect(&guarded.address).await.expect("connected");
-        socket.write_all(&greeting).await.and(socket.flush().await).expect("written");
-        assert!(socket.read_u8().await.is_err(), "{why}");
+        for greeting in [greeting, stator_proto::lane::SNAPSHOT_HELLO.to_vec()] {
+            let mut socket = dialer.connect(&guarded.address).await.expect("connected");
+            socket.write_all(&greeting).await.and(socket.flush().await).expect("written");
+            assert!(socket.read_u8().await.is_err(), "{why}");
+        }
         assert!(open(dialer).await.is_err(), "{why}");
     }
     open(certified(own, Node, 1)).await.expect("a lane");

@@ -12,7 +12,7 @@
 //! ```
 //!
 //! - [`send`]: streams the frames by gRPC, a few snapshots at a time. `turns`: limits how many.
-//!   `pace`: limits the rate.
+//!   `pace`: limits the rate. `distant`: keeps more frames in flight to a distant node.
 //! - [`receive`]: receives the frames. [`stator_replicas::snapshots`] stores and installs them.
 //!
 //! # Invariants
@@ -29,6 +29,7 @@
 //!   applied all of them (R18).
 //! - The receiver's disk needs space for the snapshot and the old data together.
 
+mod distant;
 pub mod pace;
 #[cfg(feature = "server")]
 pub(crate) mod receive;
@@ -48,7 +49,7 @@ pub(crate) use stator_replicas::snapshots::{FRAME_BYTES_MAX, files, incoming};
 /// The format of the frames that this node sends, and the newest one that it accepts.
 const FORMAT: u32 = 1;
 /// Maximum snapshots that this node receives at the same time.
-const STREAMS_MAX: usize = 4;
+pub const STREAMS_MAX: usize = 4;
 
 /// The snapshots that this node receives.
 pub struct ReceivedSnapshots {

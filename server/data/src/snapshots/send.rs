@@ -21,9 +21,9 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::pace::Pace;
 use super::turns::{Turn, Turns};
-use super::{FORMAT, Name};
+use super::{FORMAT, Name, distant};
 use crate::catalog::state::Catalog;
-use crate::peers::grpc::{Client, connect};
+use crate::peers::grpc::Client;
 use crate::peers::{Failed, Peers};
 
 /// How many snapshots are sent at the same time.
@@ -150,7 +150,10 @@ impl SnapshotStream<'_> {
         let peers = self.sender.peers.as_ref().ok_or("this node has no peers")?;
         let address =
             peers.connect_address(to_node).ok_or("the receiver's address is not known")?;
-        Ok(peers.client_on(to_node, connect(&address, &peers.dialer).await?))
+        let (round_trip, format) =
+            (peers.round_trip(to_node), self.sender.catalog.written_format());
+        let connecting = distant::connect(&address, &peers.dialer, round_trip, format);
+        Ok(peers.client_on(to_node, connecting.await?))
     }
 
     /// Asks the receiver which frame it needs next, by sending only the header.

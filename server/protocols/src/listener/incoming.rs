@@ -13,14 +13,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use stator_machine::net::{TcpListener, TcpStream};
 use stator_machine::socket::Socket;
-use stator_proto::lane::{FORWARD_HELLO, HELLO, KEY_HELLO, PEER_HELLO};
+use stator_proto::lane::{FORWARD_HELLO, HELLO, KEY_HELLO, PEER_HELLO, SNAPSHOT_HELLO};
 use stator_server_control::parts::NodeParts;
 use stator_server_data::runtime::fatal_on_panic;
+use stator_server_data::snapshots;
 use stator_server_entry::Entry;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::{JoinHandle, JoinSet};
-use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
@@ -45,22 +45,59 @@ pub(super) struct Connection {
     pub(super) conn: Arc<ConnectionState>,
     /// Bytes that were read and put back.
     unread: Bytes,
+    /// The permit for a snapshot's large window.
+    _window: Option<OwnedSemaphorePermit>,
 }
 
-/// Accepts connections until the node stops. Returns a stream of the HTTP/2 connections, for tonic,
-/// and a task that ends once all lanes and HTTP/1.1 connections have ended.
+pub(super) type Connections = ReceiverStream<io::Result<Connection>>;
+
+/// The HTTP/2 connections, by the size of their flow-control windows.
+pub(super) struct Http2Connections {
+    pub(super) ordinary: Connections,
+    pub(super) snapshots: Connections,
+}
+
+/// The sending side of [`Http2Connections`]. A send fails only if the node is stopping.
+#[derive(Clone)]
+struct Http2Queues {
+    ordinary: mpsc::Sender<io::Result<Connection>>,
+    snapshots: mpsc::Sender<io::Result<Connection>>,
+    /// Limits the connections with a large window, because each can buffer that many bytes.
+    windows: Arc<Semaphore>,
+}
+
+impl Http2Queues {
+    /// Grants a large window to a connection, or closes it if all are in use.
+    async fn grant_window(&self, connection: Connection) {
+        let Ok(permit) = self.windows.clone().try_acquire_owned() else { return };
+        let mut connection = Connection { _window: Some(permit), ..connection };
+        if connection.write_all(&SNAPSHOT_HELLO).await.is_ok() && connection.flush().await.is_ok() {
+            let _ = self.snapshots.send(Ok(connection)).await;
+        }
+    }
+}
+
+/// Accepts connections until the node stops. Returns the HTTP/2 connections, for tonic, and a task
+/// that ends once all lanes and HTTP/1.1 connections have ended.
 pub(super) fn connections(
     node: Arc<NodeParts>,
     entry: Arc<Entry>,
     listener: TcpListener,
     limits: Arc<ConnectionLimits>,
     options: HttpOptions,
-) -> (impl Stream<Item = io::Result<Connection>>, JoinHandle<()>) {
-    let (taken, stream) = mpsc::channel(1);
-    let serve = move |entry, stream, conn| {
-        receive(node.clone(), entry, stream, conn, taken.clone(), options.clone())
+) -> (Http2Connections, JoinHandle<()>) {
+    let windows = Arc::new(Semaphore::new(snapshots::STREAMS_MAX));
+    let (ordinary, ordinary_receiver) = mpsc::channel(1);
+    let (snapshots, snapshot_receiver) = mpsc::channel(1);
+    let queues = Http2Queues { ordinary, snapshots, windows };
+    let http2 = Http2Connections {
+        ordinary: ReceiverStream::new(ordinary_receiver),
+        snapshots: ReceiverStream::new(snapshot_receiver),
     };
-    (ReceiverStream::new(stream), accept(entry, listener, limits, serve))
+    let serve = move |entry, stream, conn| {
+        receive(node.clone(), entry, stream, conn, queues.clone(), options.clone())
+    };
+    (http2, accept(entry, listener, limits, serve))
 }
 
 /// Serves only DynamoDB's API on a listener. The returned task ends after its last connection.
@@ -206,7 +243,7 @@ async fn receive(
     entry: Arc<Entry>,
     stream: TcpStream,
     conn: Arc<ConnectionState>,
-    taken: mpsc::Sender<io::Result<Connection>>,
+    queues: Http2Queues,
     options: HttpOptions,
 ) {
     let detect = async {
@@ -225,12 +262,14 @@ async fn receive(
             Box::pin(PeerService::new(node, entry).serve_lane(stream, conn)).await;
         }
         Protocol::Lane(PEER_HELLO) => Box::pin(messages::serve(node, stream, conn)).await,
+        Protocol::Lane(SNAPSHOT_HELLO) => {
+            Box::pin(queues.grant_window(Connection::new(stream, conn))).await;
+        }
         Protocol::Http1 => {
-            drop((node, taken));
+            drop((node, queues));
             Box::pin(super::http::serve(entry, Connection::new(stream, conn), options)).await;
         }
-        // If the receiver is dropped, the node is stopping.
-        Protocol::Http2 => _ = taken.send(Ok(Connection::new(stream, conn))).await,
+        Protocol::Http2 => _ = queues.ordinary.send(Ok(Connection::new(stream, conn))).await,
         Protocol::Lane(_) => {}
     }
 }
@@ -245,7 +284,7 @@ impl Connected for Connection {
 
 impl Connection {
     const fn new(stream: Socket, conn: Arc<ConnectionState>) -> Self {
-        Self { stream, conn, unread: Bytes::new() }
+        Self { stream, conn, unread: Bytes::new(), _window: None }
     }
 
     /// Puts back the bytes that were read last.

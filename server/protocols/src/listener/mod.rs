@@ -27,7 +27,7 @@ pub mod reset;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join};
 use stator_machine::net::TcpListener;
 use stator_proto::FILE_DESCRIPTOR_SET;
 use stator_proto::metadata::MESSAGE_BYTES_MAX;
@@ -58,6 +58,8 @@ const STREAM_WINDOW: u32 = 1 << 20;
 /// The HTTP/2 flow-control window of a connection. Each connection can buffer this many bytes,
 /// regardless of admission control.
 const CONNECTION_WINDOW: u32 = 2 << 20;
+/// Both windows of a connection on which a distant node sends a snapshot.
+const SNAPSHOT_WINDOW: u32 = 8 << 20;
 /// The maximum number of cancelled calls that may queue up on a connection before HTTP/2 closes it.
 /// The limit is high, because after a pause the node finds all calls that clients have sent and
 /// cancelled meanwhile.
@@ -91,7 +93,6 @@ pub fn serve(
         };
         let routes = databases::dispatch_grpc(routes, &entry, &options);
         let limits = connection_limits(&node);
-        let stopping = node.clone();
         let (connections, others_ended) = incoming::connections(
             node.clone(),
             entry.clone(),
@@ -101,18 +102,11 @@ pub fn serve(
         );
         let http_ended =
             http.map(|http| incoming::serve_http(entry.clone(), http, limits, options));
-        let served = Server::builder()
-            .max_concurrent_streams(STREAMS_PER_CONNECTION)
-            .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW)
-            .http2_max_header_list_size(HEADERS_MAX)
-            .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
-            .http2_keepalive_interval(Some(Duration::from_secs(20)))
-            .add_routes(routes)
-            .serve_with_incoming_shutdown(
-                connections,
-                async move { stopping.state.stopping().await },
-            );
+        let incoming::Http2Connections { ordinary, snapshots } = connections;
+        let served = try_join(
+            serve_http2(node.clone(), routes.clone(), ordinary, STREAM_WINDOW, CONNECTION_WINDOW),
+            serve_http2(node.clone(), routes, snapshots, SNAPSHOT_WINDOW, SNAPSHOT_WINDOW),
+        );
         tokio::spawn(health::report(node.clone(), reporter));
         // Open connections must not prevent a stopping node from ending.
         let all_served = async {
@@ -135,6 +129,26 @@ pub fn serve(
             () = async { node.state.stopping().await; tokio::time::sleep(Duration::from_secs(2)).await } => {}
         }
     })
+}
+
+/// Serves HTTP/2 connections with these flow-control windows until the node stops.
+fn serve_http2(
+    node: Arc<NodeParts>,
+    routes: Routes,
+    connections: incoming::Connections,
+    stream_window: u32,
+    connection_window: u32,
+) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
+    let served = Server::builder()
+        .max_concurrent_streams(STREAMS_PER_CONNECTION)
+        .initial_stream_window_size(stream_window)
+        .initial_connection_window_size(connection_window)
+        .http2_max_header_list_size(HEADERS_MAX)
+        .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
+        .http2_keepalive_interval(Some(Duration::from_secs(20)))
+        .add_routes(routes)
+        .serve_with_incoming_shutdown(connections, async move { node.state.stopping().await });
+    Box::pin(served)
 }
 
 /// The limits that all connections share.
