@@ -136,6 +136,25 @@ fn operations_at_a_fixed_rate_are_counted() {
 }
 
 #[test]
+fn a_sweep_loads_once_and_measures_each_rate() {
+    let dir = directory();
+    let flags = ["--target=embedded", "--engine=memory", "--rate=200,20", "--report=sweep.html"];
+    let report = run_in(&dir, &flags);
+    let runs = report["sweep"].as_array().expect("runs");
+    assert_eq!(runs.len(), 2, "{report}");
+    for (run, rate) in runs.iter().zip([200.0_f64, 20.0]) {
+        assert_eq!(run["settings"]["rate"], json!(rate));
+        assert_eq!((&run["errors"], &run["missing"]), (&json!(0), &json!(0)), "{run}");
+        // Each operation that was due has a latency, however slow the machine is.
+        assert!((run["count"].as_f64().expect("a number") - rate).abs() <= 1.0, "{run}");
+    }
+    assert_eq!((&runs[0]["load"]["records"], &runs[1]["load"]), (&json!(200), &Value::Null));
+    assert_ne!(runs[0]["settings"]["seed"], runs[1]["settings"]["seed"]);
+    let html = std::fs::read_to_string(dir.path().join("sweep.html")).expect("written");
+    assert!(html.contains("Latency by rate"), "{html}");
+}
+
+#[test]
 fn the_echo_server_ends_with_the_benchmark() {
     check_echo("echo");
 }

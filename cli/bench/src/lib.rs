@@ -12,13 +12,13 @@
 //! - `pace`: when operations start. `measure`: what is counted, and `timeline`: how that changes
 //!   over time. `cost`: CPU time and disk writes, from `process` and the nodes' metrics.
 //! - `target`: the databases. `load` and `run`: the two phases. `report`: the output;
-//!   `page`: the same as HTML, with the charts of `plot`.
+//!   `page`: the same as HTML, with the charts of `plot`. `sweep`: the output for several rates.
 //!
 //! # Caveats
 //! - The generator and a database on the same machine share its cores. Compare the CPU time per
 //!   operation then, not operations per second.
 //! - The records that workloads `d` and `e` insert stay in the table. A later run with `--no-load`
-//!   overwrites them.
+//!   overwrites them, and so does the next rate of a sweep.
 
 mod cost;
 mod distribution;
@@ -34,6 +34,7 @@ mod report;
 mod rng;
 mod run;
 mod shop;
+mod sweep;
 mod target;
 mod timeline;
 mod transactions;
@@ -80,32 +81,40 @@ async fn measure(settings: &Settings, bench_version: &'static str) -> Result<(),
     let progress = ProgressBar::new_spinner();
     progress.enable_steady_tick(Duration::from_millis(200));
     let values = Values::new(settings.value_bytes as usize);
-    let loaded = if settings.load {
+    let mut loaded = if settings.load {
         Some(load::load(&target, settings, &values, &progress).await?)
     } else {
         load::check(&target, settings).await?;
         None
     };
-    let run = run::run(&target, settings, values, &progress).await?;
+    let runs = settings.runs();
+    let mut reports = Vec::new();
+    for settings in &runs {
+        let run = run::run(&target, settings, values.clone(), &progress).await?;
+        let (target_version, loaded) = (target.version.clone(), loaded.take());
+        reports.push(Report { settings, bench_version, target_version, loaded, run });
+    }
     progress.finish_and_clear();
-    let target_version = target.version.clone();
     target.close().await;
 
-    let report = Report { settings, bench_version, target_version, loaded, run };
+    let (json, html, text) = match reports.as_slice() {
+        [report] => (report.json(), page::html(report), report.text()),
+        all => (sweep::json(all), page::sweep_html(all), sweep::text(all)),
+    };
     if let Some(file) = &settings.json {
-        write(file, &format!("{:#}\n", report.json()))?;
+        write(file, &format!("{json:#}\n"))?;
     }
     if let Some(file) = &settings.report {
-        write(file, &page::html(&report))?;
+        write(file, &html)?;
     }
-    print(report.text())?;
+    print(text)?;
     if settings.leaves_table() {
         let table = &settings.table;
         note(format_args!(
             "The table {table} was not deleted. To delete it: `stator table delete {table}`."
         ));
     }
-    if report.run.tally.done == 0 {
+    if reports.iter().all(|report| report.run.tally.done == 0) {
         return Err(Failure::refused("no operation succeeded"));
     }
     Ok(())

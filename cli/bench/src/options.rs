@@ -91,9 +91,10 @@ pub struct Bench {
     #[arg(long, value_name = "SECONDS", value_parser = number::from(1..=1_000_000_000_u32), conflicts_with = "expire_within")]
     expire_after: Option<u32>,
 
-    /// Start this many operations per second, whether or not earlier ones have ended
-    #[arg(long, value_name = "PER_SECOND", value_parser = rate)]
-    rate: Option<f64>,
+    /// Start this many operations per second, whether or not earlier ones have ended; with a
+    /// list, measure each rate in turn
+    #[arg(long, value_name = "PER_SECOND,...", value_delimiter = ',', value_parser = rate)]
+    rate: Vec<f64>,
 
     /// Use the records that an earlier run has loaded
     #[arg(long)]
@@ -187,6 +188,9 @@ pub(super) struct Settings {
     pub(super) value_bytes: u32,
     pub(super) expires: Option<Expires>,
     pub(super) rate: Option<f64>,
+    /// The rates of a sweep that follow `rate`.
+    #[serde(skip)]
+    later_rates: Vec<f64>,
     pub(super) load: bool,
     pub(super) table: String,
     pub(super) partitions: Option<u32>,
@@ -280,7 +284,8 @@ impl Bench {
             records: self.records,
             value_bytes: self.value_bytes,
             expires,
-            rate: self.rate,
+            rate: self.rate.first().copied(),
+            later_rates: self.rate.into_iter().skip(1).collect(),
             load: !self.no_load && !self.target.is_echo() && self.workload.needs_records(),
             table: self.table.unwrap_or_else(|| self.workload.table().to_owned()),
             partitions,
@@ -368,6 +373,18 @@ fn writable(flag: &str, file: Option<&Path>) -> Result<(), Failure> {
 }
 
 impl Settings {
+    /// Returns the settings of each run: one for each rate, and at least one.
+    pub(super) fn runs(&self) -> Vec<Self> {
+        let mut runs = vec![self.clone(); 1 + self.later_rates.len()];
+        for ((run, rate), number) in runs.iter_mut().skip(1).zip(&self.later_rates).zip(1_u64..) {
+            run.rate = Some(*rate);
+            run.load = false;
+            // With the same seed, a run would repeat earlier writes, which would change nothing.
+            run.seed = self.seed.wrapping_add(number);
+        }
+        runs
+    }
+
     /// The number of connections to each endpoint.
     pub(super) fn channels_per_endpoint(&self) -> usize {
         self.clients.div_ceil(self.callers_per_channel.max(1)) as usize

@@ -7,6 +7,7 @@ use stator_cli_base::output::counted;
 
 use super::plot::{Axis, Bar, Bars, Chart, Line, STYLE, Scale, escaped, figure};
 use super::report::Report;
+use super::sweep;
 use super::workload::name_of;
 
 #[cfg(test)]
@@ -25,8 +26,42 @@ dt{color:var(--soft);font-size:12px}dd{margin:0;font-size:20px;font-weight:600}d
 border-bottom:1px solid var(--rule);vertical-align:top}th{color:var(--soft);font-weight:400;font-size:13px}\
 th:first-child,td:first-child,.text td{text-align:left}td{overflow-wrap:anywhere}svg{display:block;width:100%;height:auto;margin:28px 0 0}";
 
-/// Creates the page.
+/// Creates the page of a single run.
 pub(super) fn html(report: &Report<'_>) -> String {
+    let pace = match report.settings.rate {
+        None => "each starts an operation when its last one has ended".to_owned(),
+        Some(rate) => format!("{} operations started per second", figure(rate)),
+    };
+    let mut out = String::new();
+    tiles(&mut out, report);
+    for chart in [throughput(report), latency(report), distribution(report)] {
+        out += &chart.svg();
+    }
+    operations(&mut out, report);
+    cost(&mut out, report);
+    document(report, &pace, &out, &report.problems())
+}
+
+/// Creates the page of a sweep.
+pub(super) fn sweep_html(reports: &[Report<'_>]) -> String {
+    let Some(first) = reports.first() else { return String::new() };
+    let mut out = latency_by_rate(reports).svg();
+    out += "<h2>Rates</h2>\n<div class=\"scroll\"><table>\n";
+    let _ = writeln!(out, "<tr><th>{}</th></tr>", sweep::COLUMNS.join("</th><th>"));
+    for report in reports {
+        let _ = writeln!(out, "<tr><td>{}</td></tr>", sweep::cells(report).join("</td><td>"));
+    }
+    out += "</table></div>\n";
+    document(first, "one run for each rate", &out, &sweep::problems(reports))
+}
+
+/// Puts the HTML of the results between the heading and the tables of errors and settings.
+fn document(
+    report: &Report<'_>,
+    pace: &str,
+    results: &str,
+    problems: &[(String, String)],
+) -> String {
     let settings = report.settings;
     let title = format!("Workload {} on {}", name_of(&settings.workload), report.target_version);
     let mut out = format!(
@@ -40,10 +75,6 @@ pub(super) fn html(report: &Report<'_>) -> String {
     let date = stator_cli_base::output::time(stator_machine::wall_ms());
     // Writing to a string cannot fail.
     let _ = writeln!(out, "<p>{}. Measured at {date}.</p>", escaped(&help.unwrap_or_default()));
-    let pace = match settings.rate {
-        None => "each starts an operation when its last one has ended".to_owned(),
-        Some(rate) => format!("{} operations started per second", figure(rate)),
-    };
     let _ = writeln!(
         out,
         "<p class=\"soft\">{}: {pace}; {} of {}; measured for {} s after {} s of warm-up</p>",
@@ -53,13 +84,10 @@ pub(super) fn html(report: &Report<'_>) -> String {
         settings.seconds,
         settings.warmup
     );
-    tiles(&mut out, report);
-    for chart in [throughput(report), latency(report), distribution(report)] {
-        out += &chart.svg();
+    out += results;
+    if !problems.is_empty() {
+        rows(&mut out, "Errors", problems);
     }
-    operations(&mut out, report);
-    cost(&mut out, report);
-    errors(&mut out, report);
     rows(&mut out, "Settings", &setting_rows(report));
     out += "</main>\n</html>\n";
     out
@@ -116,6 +144,24 @@ fn latency(report: &Report<'_>) -> Chart {
     Chart { title: "Latency".to_owned(), x: seconds(), y, lines: lines.into(), bound: None }
 }
 
+fn latency_by_rate(reports: &[Report<'_>]) -> Chart {
+    let lines = [("p50", 0.5), ("p99", 0.99)].map(|(name, share)| {
+        let mut points: Vec<(f64, f64)> = reports
+            .iter()
+            .filter_map(|it| Some((it.settings.rate?, it.run.tally.all().quantile_ms(share))))
+            .collect();
+        points.sort_by(|a, b| a.0.total_cmp(&b.0));
+        Line { name: name.to_owned(), points }
+    });
+    Chart {
+        title: "Latency by rate".to_owned(),
+        x: Axis::new("operations due per second", Scale::Linear),
+        y: Axis::new("ms, logarithmic", Scale::Log),
+        lines: lines.into(),
+        bound: None,
+    }
+}
+
 fn distribution(report: &Report<'_>) -> Chart {
     let by_kind = report.run.tally.by_kind().iter();
     let lines = by_kind
@@ -157,23 +203,6 @@ fn cost(out: &mut String, report: &Report<'_>) {
     let written = report.written().map(|written| format!("Bytes {written}."));
     for sentence in together.into_iter().chain(written) {
         let _ = writeln!(out, "<p>{}</p>", escaped(&sentence));
-    }
-}
-
-fn errors(out: &mut String, report: &Report<'_>) {
-    let tally = &report.run.tally;
-    let kinds = tally.error_kinds.iter();
-    let mut entries: Vec<_> = kinds
-        .map(|(kind, (count, text))| (kind.clone(), format!("{count}, such as: {text}")))
-        .collect();
-    if tally.missing > 0 {
-        entries.push(("reads that found no record".to_owned(), tally.missing.to_string()));
-    }
-    if tally.backlog > 0 {
-        entries.push(("due, but never started".to_owned(), tally.backlog.to_string()));
-    }
-    if !entries.is_empty() {
-        rows(out, "Errors", &entries);
     }
 }
 

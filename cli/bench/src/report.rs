@@ -155,10 +155,25 @@ impl Report<'_> {
         })
     }
 
-    /// Returns the most important results as text.
-    pub(super) fn text(&self) -> String {
-        let Self { settings, target_version, loaded, run, .. } = self;
-        let tally = &run.tally;
+    /// Lists the errors, the reads without a record and the backlog, each with its count.
+    pub(super) fn problems(&self) -> Vec<(String, String)> {
+        let tally = &self.run.tally;
+        let kinds = tally.error_kinds.iter();
+        let mut entries: Vec<_> = kinds
+            .map(|(kind, (count, text))| (kind.clone(), format!("{count}, such as: {text}")))
+            .collect();
+        if tally.missing > 0 {
+            entries.push(("reads that found no record".to_owned(), tally.missing.to_string()));
+        }
+        if tally.backlog > 0 {
+            entries.push(("due, but never started".to_owned(), tally.backlog.to_string()));
+        }
+        entries
+    }
+
+    /// Returns the lines that name the target, the workload and the time of the load.
+    pub(super) fn heading(&self) -> String {
+        let Self { settings, target_version, loaded, .. } = self;
         let mut out = format!("{target_version}\n");
         // Writing to a string cannot fail.
         let _ = writeln!(
@@ -175,7 +190,14 @@ impl Report<'_> {
             let rate = loaded.records as f64 / loaded.seconds.max(1e-9);
             let _ = writeln!(out, "loaded in {:.1} s: {rate:.0} records/s", loaded.seconds);
         }
-        let _ = match settings.rate {
+        out
+    }
+
+    /// Returns the most important results as text.
+    pub(super) fn text(&self) -> String {
+        let tally = &self.run.tally;
+        let mut out = self.heading();
+        let _ = match self.settings.rate {
             None => writeln!(out, "{:.0} operations/s", self.rate()),
             Some(rate) => {
                 writeln!(out, "{:.0} operations/s, of {rate:.0} started per second", self.rate())

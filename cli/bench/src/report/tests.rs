@@ -114,6 +114,17 @@ fn the_text_contains_the_results() {
 }
 
 #[test]
+fn the_text_of_a_sweep_has_a_line_for_each_rate() {
+    let runs = settings(&["--rate", "120,240"]).runs();
+    let reports: Vec<_> = runs.iter().map(report).collect();
+    let text = crate::sweep::text(&reports);
+    let lines = text.lines().skip_while(|line| !line.contains("due/s")).take(3);
+    let rates: Vec<_> = lines.filter_map(|line| line.split_whitespace().next()).collect();
+    assert_eq!(rates, ["due/s", "120", "240"], "{text}");
+    assert!(text.ends_with("at 240/s, Broken: 1, such as: it broke"), "{text}");
+}
+
+#[test]
 fn contradictory_options_are_refused() {
     let refused = |words: &[&str]| {
         let words = ["bench"].iter().chain(words);
@@ -123,6 +134,7 @@ fn contradictory_options_are_refused() {
     assert!(refused(&["--dir", "d", "--engine", "memory"]));
     assert!(refused(&["--json", "/no/such/directory/file"]));
     assert!(refused(&["--rate", "0"]) && refused(&["--rate", "NaN"]) && refused(&["--rate", "x"]));
+    assert!(refused(&["--rate", "10,0"]) && !refused(&["--rate", "10,20"]));
     assert!(refused(&["--clients", "0"]) && refused(&["--records", "0"]));
     for flag in ["--target=etcd", "--records=1200", "--records=2001", "--expire-after=1"] {
         assert!(refused(&["--workload=shop-get", flag]), "{flag}");
