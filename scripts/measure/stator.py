@@ -6,6 +6,7 @@ import os
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Literal
 
 from .bench import Bench, remote
 from .processes import Command, Process, run, running
@@ -13,6 +14,8 @@ from .processes import Command, Process, run, running
 # The smallest memory of a node, and its engine's cache: see server/base/src/config/memory.rs.
 SMALL_MEMORY = "128MiB"
 SMALL_CACHE_BYTES = 12 << 20
+# The default depends on the machine. Rows whose results depend on the memory pass this flag.
+FIXED_MEMORY = "--memory=512MiB"
 
 
 @dataclass(frozen=True)
@@ -61,9 +64,12 @@ def _nodes(
         yield Nodes(program, endpoints, pids, process, ready.get("admin") or "")
 
 
-def cluster(program: Path, data: Path, *flags: str) -> contextlib.AbstractContextManager[Nodes]:
+def cluster(
+    program: Path, data: Path, *flags: str, variables: dict[str, str] | None = None
+) -> contextlib.AbstractContextManager[Nodes]:
     """Runs three nodes. With `--regions`, it returns those of the first region."""
-    return _nodes(program, ["cluster", "--dir", data, "--base-port", "0", *flags], data, {})
+    arguments: Command = ["cluster", "--dir", data, "--base-port", "0", *flags]
+    return _nodes(program, arguments, data, variables or {})
 
 
 def node(
@@ -84,18 +90,19 @@ def local(program: Path, data: Path) -> contextlib.AbstractContextManager[Nodes]
 
 
 class SlowDisk:
-    """Adds a millisecond to each read of a process that has `variables` in its environment."""
+    """Delays the `calls` of a process that has `variables` in its environment: see slow_disk.c."""
 
-    def __init__(self, folder: Path) -> None:
-        library, self._switch = folder / "slow_reads.so", folder / "slow"
-        source = Path(__file__).with_name("slow_reads.c")
+    def __init__(self, folder: Path, calls: Literal["READS", "SYNCS"] = "READS") -> None:
+        library, self._switch = folder / "slow_disk.so", folder / "slow"
+        source = Path(__file__).with_name("slow_disk.c")
         run(["cc", "-O2", "-shared", "-fPIC", "-o", library, source, "-ldl"])
-        self.variables = {"LD_PRELOAD": str(library), "SLOW_READS_SWITCH": str(self._switch)}
+        self.variables = {"LD_PRELOAD": str(library), f"SLOW_{calls}_SWITCH": str(self._switch)}
 
     @contextlib.contextmanager
-    def enabled(self) -> Iterator[None]:
+    def enabled(self) -> Iterator[Path]:
+        """Yields the file that lists the delayed syncs."""
         self._switch.touch()
         try:
-            yield
+            yield self._switch
         finally:
             self._switch.unlink()

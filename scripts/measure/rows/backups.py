@@ -87,7 +87,7 @@ class Table:
 
 
 def measure(lab: Lab, rows: set[str], folder: Path) -> None:
-    with stator.cluster(lab.program, folder / "data") as nodes:
+    with stator.cluster(lab.program, folder / "data", stator.FIXED_MEMORY) as nodes:
         table = Table(lab, nodes, folder / "data/backups", lab.records)
         if rows & {"backup", "backup-large"}:
             for _ in range(lab.repeats):

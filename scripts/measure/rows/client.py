@@ -54,6 +54,10 @@ def beside_etcd(lab: Lab, rows: set[str], folder: Path) -> None:
                 _latency_by_rate(lab, name, bench)
 
 
+def is_sustained(sample: Sample, rate: float) -> bool:
+    return sample.rate >= DONE_MIN * rate and sample.p99_ms < P99_MS_MAX
+
+
 def _latency_by_rate(lab: Lab, name: str, bench: Bench) -> None:
     """Finds the highest sustained rate by a binary search, and measures at shares of it."""
 
@@ -66,7 +70,7 @@ def _latency_by_rate(lab: Lab, name: str, bench: Bench) -> None:
     for _ in range(SEARCH_STEPS):
         sample = put_at(rate)
         lab.record((PEAK, f"{name}, trying {rate:,.0f}/s"), sample)
-        if sample.rate >= DONE_MIN * rate and sample.p99_ms < P99_MS_MAX:
+        if is_sustained(sample, rate):
             peak = rate
         else:
             missed = rate

@@ -57,7 +57,7 @@ def growth(lab: Lab, _rows: set[str], folder: Path) -> None:
         turns = {}
         for name, (multiple, partitions) in TABLES.items():
             data, records = folder / f"{multiple}-{partitions}", multiple * lab.records
-            nodes = stack.enter_context(stator.cluster(lab.program, data))
+            nodes = stack.enter_context(stator.cluster(lab.program, data, stator.FIXED_MEMORY))
             bench = nodes.client().with_arguments("--table=growth", f"--partitions={partitions}")
             bench.fill(records)
             wait_until_idle(SETTLE_SECONDS)

@@ -60,17 +60,22 @@ def _delete(lab: Lab, node: stator.Nodes, data: Path) -> None:
     lab.record((DELETION, FULL), Sample(others=left | {SECONDS: time.monotonic() - start}))
 
 
-def large_node(lab: Lab, _rows: set[str], folder: Path) -> None:
-    data, size = folder / "node", lab.megabytes * 10**6
+def check_space(lab: Lab, folder: Path) -> None:
+    size = lab.megabytes * 10**6
     if shutil.disk_usage(folder).free < (needed := size * 1.1 + min(SPARE_BYTES, 10 * size)):
         raise Failure(f"{folder} needs {needed / 1e9:.1f} GB: set TMPDIR, or lower --megabytes")
+
+
+def large_node(lab: Lab, _rows: set[str], folder: Path) -> None:
+    check_space(lab, folder)
+    data, size = folder / "node", lab.megabytes * 10**6
     with contextlib.ExitStack() as running:
-        node = running.enter_context(stator.node(lab.program, data))
+        node = running.enter_context(stator.node(lab.program, data, stator.FIXED_MEMORY))
         for name, part in ((TENTH, size // 10), (FULL, size)):
             figures = _fill_and_measure(lab, node, name, part // (lab.value_bytes + OVERHEAD_BYTES))
             running.close()
             start = time.monotonic()
-            node = running.enter_context(stator.node(lab.program, data))
+            node = running.enter_context(stator.node(lab.program, data, stator.FIXED_MEMORY))
             node.command("scan", TABLE, "--limit=1")
             figures[RESTART] = time.monotonic() - start
             lab.record((NODE, name), Sample(others=figures | _sorted_files(data)))
@@ -82,7 +87,7 @@ EXPERIMENTS = [
         large_node,
         {
             ROW: "One node with --megabytes of incompressible items, and with a tenth of them."
-            " It has the default memory. Gets and puts choose among all items, in one turn each."
+            " It has 512 MiB of memory. Gets and puts choose among all items, in one turn each."
             " A restart lasts from the start of the process to its first read."
             " The deletion of the table lasts until 95% of its space is free."
         },

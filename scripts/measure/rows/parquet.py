@@ -71,7 +71,8 @@ def measure(lab: Lab, rows: set[str], folder: Path) -> None:
     for size, count in ((TABLE, lab.records), (TENFOLD, 10 * lab.records)):
         own = folder / str(count)
         own.mkdir()
-        with stator.node(lab.program, own / "data", f"--backup-store={own / 'store'}") as nodes:
+        store = f"--backup-store={own / 'store'}"
+        with stator.node(lab.program, own / "data", store, stator.FIXED_MEMORY) as nodes:
             orders = Orders(nodes, own)
             nodes.client().fill(count, GET)
             nodes.command("table", "update", NAME, "--recovery=1")

@@ -2,7 +2,7 @@
 
 import contextlib
 import functools
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
@@ -104,17 +104,22 @@ def latency(lab: Lab, _rows: set[str], folder: Path) -> None:
         lab.compare(STEADY_PUT, load, {HTTP: nodes.http(), ETCD: members})
 
 
-def cpu(lab: Lab, _rows: set[str], folder: Path) -> None:
+@contextlib.contextmanager
+def both_builds(lab: Lab, folder: Path) -> Iterator[dict[str, Bench]]:
+    """Starts and fills three nodes of each build. Yields their benchmarks over HTTP."""
     with (
         stator.cluster(lab.old, folder / OLD) as old,
         stator.cluster(lab.program, folder / NEW) as new,
     ):
         old.client().fill(lab.records)
         new.client().fill(lab.records)
-        load = replace(lab.load("put"), rate=LIGHT_RATE)
         # The pace of the callers affects batching, so both get the same load generator.
-        of_old = replace(old.http(), program=lab.program)
-        lab.compare(LIGHT_PUT, load, {NEW: new.http(), OLD: of_old})
+        yield {NEW: new.http(), OLD: replace(old.http(), program=lab.program)}
+
+
+def cpu(lab: Lab, _rows: set[str], folder: Path) -> None:
+    with both_builds(lab, folder) as builds:
+        lab.compare(LIGHT_PUT, replace(lab.load("put"), rate=LIGHT_RATE), builds)
 
 
 def slow_disk(lab: Lab, rows: set[str], folder: Path) -> None:
@@ -143,7 +148,7 @@ def slow_disk(lab: Lab, rows: set[str], folder: Path) -> None:
 
 def check_delay(lab: Lab, slowly: Callable[[Load], Sample], gets: Load) -> None:
     if not lab.is_quick and slowly(replace(gets, clients=1, seconds=1)).rate > SLOW_RATE_MAX:
-        raise Failure("reads are not delayed: slow_reads.c intercepts only libc's pread64")
+        raise Failure("reads are not delayed: slow_disk.c intercepts only libc's pread64")
 
 
 def _cached_gets(lab: Lab, disk: stator.SlowDisk, small: Bench, large: Bench, gets: Load) -> None:

@@ -80,21 +80,26 @@ class StatorShop:
 Shop = StatorShop | PostgresShop
 
 
-def _load(lab: Lab, workload: str) -> Load:
+def load_of(lab: Lab, workload: str) -> Load:
     return replace(lab.load(workload), clients=(READS | WRITES)[workload])
 
 
-def _start(
-    lab: Lab, stack: contextlib.ExitStack, folder: Path, contenders: list[str], orders: int
+def start_shops(
+    lab: Lab,
+    stack: contextlib.ExitStack,
+    folder: Path,
+    contenders: list[str],
+    orders: int,
+    *flags: str,
 ) -> dict[str, Shop]:
-    """Starts and loads those contenders that are installed."""
+    """Starts and loads those contenders that are installed. The flags are for Stator."""
     shops: dict[str, Shop] = {}
     for name in (it for it in contenders if it not in lab.missing):
         if name == POSTGRES:
             shops[name] = PostgresShop(stack.enter_context(postgres.cluster()))
         else:
             program, data = lab.old if name == OLD else lab.program, folder / f"{name}-{orders}"
-            nodes = stack.enter_context(stator.cluster(program, data))
+            nodes = stack.enter_context(stator.cluster(program, data, *flags))
             # Both builds get the same load generator.
             shops[name] = StatorShop(replace(nodes, program=lab.program), data)
         start = time.monotonic()
@@ -113,10 +118,10 @@ def orders(lab: Lab, rows: set[str], folder: Path) -> None:
     contenders += [OLD] if rows.intersection(GROUP) else []
     contenders += [POSTGRES] if rows != {BESIDE_SCANS} else []
     with contextlib.ExitStack() as stack:
-        shops = _start(lab, stack, folder, contenders, lab.records)
+        shops = start_shops(lab, stack, folder, contenders, lab.records)
         settled = time.monotonic() + DISK_SETTLE_SECONDS
         for workload in (it for it in READS if it in rows):
-            lab.compare(workload, _load(lab, workload), shops)
+            lab.compare(workload, load_of(lab, workload), shops)
         if BESIDE_SCANS in rows:
             _gets_beside_scans(lab, shops[HTTP])
         if DISK in rows:
@@ -128,13 +133,13 @@ def orders(lab: Lab, rows: set[str], folder: Path) -> None:
         for workload in (it for it in WRITES if it in rows):
             if workload == TRANSFER and OLD_TRANSACTIONS in lab.missing:
                 shops.pop(OLD)
-            lab.compare(workload, _load(lab, workload), shops)
+            lab.compare(workload, load_of(lab, workload), shops)
 
 
 def _gets_beside_scans(lab: Lab, shop: Shop) -> None:
     def beside_scans(gets: Load) -> Sample:
         seconds = gets.warmup + gets.seconds + 1
-        load = replace(_load(lab, SCAN), clients=4, warmup=0, seconds=seconds)
+        load = replace(load_of(lab, SCAN), clients=4, warmup=0, seconds=seconds)
         with ThreadPoolExecutor() as threads:
             scans = threads.submit(shop.measure, load)
             sample = shop.measure(gets)
@@ -142,7 +147,7 @@ def _gets_beside_scans(lab: Lab, shop: Shop) -> None:
         return replace(sample, errors=sample.errors + scans.result().errors, cpu_us=0)
 
     for name, rate in GETS_BESIDE_SCANS.items():
-        gets = replace(_load(lab, GET), rate=rate)
+        gets = replace(load_of(lab, GET), rate=rate)
         alone, beside = functools.partial(shop.measure, gets), functools.partial(beside_scans, gets)
         lab.take_turns(name, {ALONE: alone, BESIDE_FOUR_SCANS: beside})
 
@@ -151,9 +156,9 @@ def _tenfold(lab: Lab, folder: Path, small: dict[str, Shop]) -> None:
     """The large tables have servers of their own, so that both sizes can take turns."""
     records = 10 * lab.records
     with contextlib.ExitStack() as stack:
-        large = _start(lab, stack, folder, [HTTP, POSTGRES], records)
+        large = start_shops(lab, stack, folder, [HTTP, POSTGRES], records)
         for workload in (QUERY, GET):
-            load, turns = _load(lab, workload), {}
+            load, turns = load_of(lab, workload), {}
             of_large = replace(load, records=records)
             for name, shop in large.items():
                 turns[name] = functools.partial(small[name].measure, load)
