@@ -54,8 +54,8 @@ fn own_program() -> Option<PathBuf> {
 }
 
 /// The variables for a node of `stator cluster` with this memory limit.
-pub(super) fn for_node(memory: Option<ByteSize>) -> impl Iterator<Item = Variable> {
-    let is_small = memory.is_some_and(|memory| memory < KEEP_FREED_MIN);
+pub(super) fn for_node(memory: ByteSize) -> impl Iterator<Item = Variable> {
+    let is_small = memory < KEEP_FREED_MIN;
     unset(&SAVE_MEMORY).chain(unset(if is_small { &RETURN_FREED } else { &KEEP_FREED }))
 }
 

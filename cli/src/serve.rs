@@ -111,6 +111,7 @@ pub(crate) async fn run(mut serve: Serve) -> Result<(), Failure> {
     // The nodes of `stator cluster` share their container.
     if !serve.parent_pipe {
         serve.extra.memory_limit = super::memory_limit::read();
+        serve.extra.default_memory = Some(super::memory_limit::default_for(1));
     }
     let loaded = serve.settings.clone().load_with_extra(serve.extra.clone(), variables());
     let (config, extra) = loaded.map_err(Failure::usage)?;
@@ -122,6 +123,8 @@ pub(crate) async fn run(mut serve: Serve) -> Result<(), Failure> {
     }
     if let Some(limit) = extra.memory_limit {
         tracing::info!(target: LOG_TARGET, %limit, memory = %config.memory, "the process has a memory limit");
+    } else {
+        tracing::info!(target: LOG_TARGET, memory = %config.memory, "the node uses up to this much memory: --memory changes it");
     }
     if let Some(dir) = serve.delayed_cluster.take() {
         super::cluster::delay_connections(dir, config.zone.clone());

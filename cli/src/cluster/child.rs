@@ -75,6 +75,7 @@ impl Child {
             .arg("--backup-store")
             .arg(&plan.backup_store)
             .arg(format!("--engine={}", plan.engine))
+            .arg(format!("--memory={}", plan.memory))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(log)
@@ -90,9 +91,6 @@ impl Child {
         }
         if rebuild {
             command.arg("--rebuild-engine");
-        }
-        if let Some(memory) = plan.memory {
-            command.arg(format!("--memory={memory}"));
         }
         if !variables().any(|it| it.0.eq_ignore_ascii_case("STATOR_TRIGGER_HOSTS")) {
             command.arg("--trigger-hosts=loopback");

@@ -96,7 +96,8 @@ pub(crate) struct Cluster {
     #[arg(long, value_name = "NAME", value_parser = engine)]
     engine: Option<EngineKind>,
 
-    /// Limit the memory of each node [default: 512MiB]
+    /// Limit the memory of each node [default: its part of a quarter of the machine's, at least
+    /// 512MiB]
     #[arg(long, value_name = "SIZE", value_parser = str::parse::<ByteSize>)]
     memory: Option<ByteSize>,
 

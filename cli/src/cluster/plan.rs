@@ -13,7 +13,7 @@ use super::{Cluster, ports, secure};
 use crate::output::Failure;
 use crate::serve;
 
-const NODES_DEFAULT: u16 = 3;
+pub(super) const NODES_DEFAULT: u16 = 3;
 pub(super) const NODES_MAX: u16 = 15;
 pub(super) const BASE_PORT_DEFAULT: u16 = 7400;
 const LOCK: &str = "lock";
@@ -53,7 +53,7 @@ pub(super) struct NodePlan {
     /// needs none.
     pub(super) cluster_flag: Option<String>,
     pub(super) engine: EngineKind,
-    pub(super) memory: Option<ByteSize>,
+    pub(super) memory: ByteSize,
     pub(super) backup_store: OsString,
     pub(super) certs_dir: Option<PathBuf>,
     /// The cluster's directory if it is temporary (`--temp`), otherwise `None`.
@@ -99,9 +99,9 @@ impl Plan {
             record.make_secure();
             secure::prepare(&dir)?;
         }
-        let (memory, temporary) = (options.memory, options.temp);
         let rebuild = options.rebuild_engine.as_ref().map(|target| target.node);
         let variables = PartialConfig::from_env(serve::variables()).map_err(Failure::usage)?;
+        let (memory, temporary) = (options.memory.or(variables.memory), options.temp);
         let backup_store = options.backup_store.clone().or(variables.backup_store);
         let backup_store = backup_store.map_or_else(|| dir.join(BACKUPS).into(), OsString::from);
         Ok(Self { dir, record, memory, backup_store, is_new, rebuild, temporary, _lock: lock })
@@ -123,6 +123,7 @@ impl Plan {
             let addresses: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
             (!ports.is_empty()).then(|| format!("--{name}={}", addresses.join(",")))
         };
+        let memory = self.memory.unwrap_or_else(|| crate::memory_limit::default_for(ports.len()));
         let nodes = record.numbers.iter().zip(&ports).map(|(&number, &port)| {
             let dir = node_dir(&self.dir, number);
             let others: Vec<u16> = ports.iter().copied().filter(|other| *other != port).collect();
@@ -141,7 +142,7 @@ impl Plan {
                     false => flag("join", &others),
                 },
                 engine: record.engine,
-                memory: self.memory,
+                memory,
                 backup_store: self.backup_store.clone(),
                 certs_dir: record.certs_dir(&self.dir),
                 temporary: self.temporary.then(|| self.dir.clone()),

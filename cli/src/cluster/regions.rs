@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use stator_client::GrpcTransport;
 use stator_proto::v1::RegionDescription;
+use stator_server::config::PartialConfig;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, Command};
 
@@ -69,16 +70,22 @@ impl Running {
             ))
         })?;
         // Do not pass the default base port to an existing cluster, which keeps its own ports.
-        let exists = Record::read(&dir.join(name)).map_err(Failure::refused)?.is_some();
-        if options.base_port.is_some() || !exists {
+        let record = Record::read(&dir.join(name)).map_err(Failure::refused)?;
+        if options.base_port.is_some() || record.is_none() {
             command.arg(format!("--base-port={base}"));
         }
         let rebuild = options.rebuild_engine.as_ref();
         let rebuild = rebuild.filter(|target| target.region.as_deref() == Some(name));
+        let new_nodes = options.nodes.unwrap_or(super::plan::NODES_DEFAULT).into();
+        let nodes = options.regions.len() * record.map_or(new_nodes, |it| it.numbers.len());
+        let variables =
+            PartialConfig::from_env(crate::serve::variables()).map_err(Failure::usage)?;
+        let memory = options.memory.or(variables.memory);
+        let memory = memory.unwrap_or_else(|| crate::memory_limit::default_for(nodes));
         let options = [
             options.nodes.map(|nodes| format!("--nodes={nodes}")),
             options.engine.map(|engine| format!("--engine={engine}")),
-            options.memory.map(|memory| format!("--memory={memory}")),
+            Some(format!("--memory={memory}")),
             options.backup_store.as_ref().map(|url| format!("--backup-store={url}")),
             (!options.zones.is_empty()).then(|| format!("--zones={}", options.zones.join(","))),
             options.delay_ms.map(|ms| format!("--delay={ms}ms")),

@@ -50,6 +50,11 @@ pub struct ExtraSettings {
     #[cfg_attr(feature = "cli", arg(skip))]
     pub memory_limit: Option<ByteSize>,
 
+    /// The default of `memory` without such a limit, in place of 512 MiB.
+    #[doc(hidden)]
+    #[cfg_attr(feature = "cli", arg(skip))]
+    pub default_memory: Option<ByteSize>,
+
     /// Further files with secrets.
     #[cfg_attr(feature = "cli", command(flatten))]
     pub files: SecretFiles,
@@ -157,14 +162,18 @@ mod tests {
     #[test]
     fn a_memory_limit_sets_only_defaults() {
         let load = |limit: u64, name: &str| {
-            let extra =
-                ExtraSettings { memory_limit: Some(ByteSize::mib(limit)), ..Default::default() };
+            let extra = ExtraSettings {
+                memory_limit: (limit > 0).then_some(ByteSize::mib(limit)),
+                default_memory: Some(ByteSize::mib(700)),
+                ..Default::default()
+            };
             let variables = [(name.to_owned(), "300MiB".to_owned())];
             let (config, extra) =
                 load_with_extra(None, variables, PartialConfig::default(), extra).expect("valid");
             (config.memory.bytes() >> 20, extra.vector_memory.map(|it| it.bytes() >> 20))
         };
         assert_eq!([load(4096, ""), load(200, "")], [(2048, Some(1024)), (128, Some(50))]);
+        assert_eq!([load(0, ""), load(0, "STATOR_MEMORY")], [(700, None), (300, None)]);
         assert_eq!(load(4096, "STATOR_MEMORY"), (300, None));
         assert_eq!(load(4096, "STATOR_VECTOR_MEMORY"), (2048, Some(300)));
     }

@@ -245,7 +245,7 @@ pub(super) fn load_with_extra(
     let limit_mib = memory_limit.filter(|_| given.memory.is_none()).map(|it| it.bytes() >> 20);
     let half = limit_mib.map(|mib| ByteSize::mib((mib / 2).max(MemoryPlan::TOTAL_MIN >> 20)));
     let quarter = limit_mib.map(|mib| ByteSize::mib(mib.div_ceil(4)));
-    given.memory = given.memory.or(half);
+    given.memory = given.memory.or(half).or(extra.default_memory);
     let access_keys_file = given.access_keys.clone();
     let config = given.build_with(&variables)?;
     let sources = CheckedSources { variables, table };
@@ -277,6 +277,7 @@ pub(super) fn load_with_extra(
         dedicated: extra.dedicated.or_else(|| sources.get("dedicated")),
         backup_labels: extra.backup_labels.or_else(|| sources.get("backup_labels")),
         memory_limit,
+        default_memory: extra.default_memory,
         files,
         triggers,
     };

@@ -27,6 +27,9 @@ pub struct MemoryPlan {
 /// from the engine's cache.
 const BASE: u64 = 24 << 20;
 
+/// Larger memtables would only make flushes, merges and the replay after a crash longer.
+const BUFFERS_MAX: u64 = 96 << 20;
+
 const QUEUE_BYTES_PER_RESTORE_ENTRY: u64 = 8 << 20;
 
 impl MemoryPlan {
@@ -36,16 +39,18 @@ impl MemoryPlan {
 
     /// Splits `total` bytes by sixteenths: 5½ cache, ½ known items, 3 buffers, 1 log, 2 queues, 2
     /// requests, and 2 that are not counted. The log needs at most half a segment of `log_segment`
-    /// bytes; the rest of its part goes to the cache. 24 MiB of the cache's part are not counted
-    /// either.
+    /// bytes, and the buffers at most 96 MiB. The rest of their parts goes to the cache. 24 MiB of
+    /// the cache's part are not counted either.
     #[must_use]
     pub fn new(total: u64, log_segment: u64) -> Self {
         let sixteenth = total / 16;
         let log_buffers = sixteenth.min(log_segment / 2);
+        let engine_buffers = BUFFERS_MAX.min(3 * sixteenth);
         Self {
-            engine_cache: (6 * sixteenth + sixteenth / 2 - log_buffers).saturating_sub(BASE),
+            engine_cache: (9 * sixteenth + sixteenth / 2 - log_buffers - engine_buffers)
+                .saturating_sub(BASE),
             known_items: sixteenth / 2,
-            engine_buffers: 3 * sixteenth,
+            engine_buffers,
             log_buffers,
             queues: 2 * sixteenth,
             in_flight_requests: 2 * sixteenth,

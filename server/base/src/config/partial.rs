@@ -134,7 +134,8 @@ pub struct PartialConfig {
     #[cfg_attr(feature = "cli", arg(long, value_name = "NAME", value_parser = parse::<EngineKind>))]
     pub engine: Option<EngineKind>,
 
-    /// Limit the memory for caches, buffers and queues; at least 128MiB [default: 512MiB]
+    /// Limit the memory for caches, buffers and queues; at least 128MiB [default: a quarter of the
+    /// machine's, at least 512MiB]
     ///
     /// In a container or a service with a memory limit, the default is half of that limit, and
     /// that of --vector-memory is a quarter.

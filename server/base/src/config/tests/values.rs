@@ -28,6 +28,8 @@ fn the_default_memory_is_split_as_expected() {
     let small = MemoryPlan::new(512 << 20, 16 << 10);
     assert_eq!(small.log_buffers, 8 << 10, "half a segment");
     assert_eq!(small.counted(), plan.counted(), "the cache takes what the log cannot use");
+    let large = MemoryPlan::new(4096 << 20, 64 << 20);
+    assert_eq!((mib(large.engine_cache), mib(large.engine_buffers)), (2280, 96));
 }
 
 #[test]
