@@ -23,7 +23,7 @@
 
 use std::fmt;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use stator_model::codec::EncodedItem;
 
 use crate::error::{Error, Result};
@@ -166,6 +166,19 @@ impl StoredItem {
     /// `Error::Corruption`, with the key in hexadecimal, if the value was not encoded for this key.
     /// `Error::Version` if its format is newer than this code.
     pub fn open(value: &Bytes, key: &[u8]) -> Result<Self> {
+        let Header { stamp, serialized, len } = Self::check(value, key)?;
+        let item = EncodedItem::from_bytes(value.slice(CHECKED_FROM + len..));
+        Ok(Self { stamp, serialized, item })
+    }
+
+    /// Like [`Self::open`] for the item alone, without another reference to the value.
+    pub(crate) fn open_item(mut value: Bytes, key: &[u8]) -> Result<EncodedItem> {
+        value.advance(CHECKED_FROM + Self::check(&value, key)?.len);
+        Ok(EncodedItem::from_bytes(value))
+    }
+
+    #[inline]
+    fn check(value: &[u8], key: &[u8]) -> Result<Header> {
         let corrupt = |what: &str| Error::corruption(format!("item {}", hex(key)), 0, what);
         let (&[version, flags, a, b, c, d], rest) =
             value.split_first_chunk().ok_or_else(|| corrupt("the header is cut short"))?;
@@ -179,13 +192,8 @@ impl StoredItem {
         if checksum(key, value) != u32::from_be_bytes([a, b, c, d]) {
             return Err(corrupt("the checksum does not match"));
         }
-        let header = Header::parse(version, flags, rest)
-            .ok_or_else(|| corrupt("the header is not of its format"))?;
-        Ok(Self {
-            stamp: header.stamp,
-            serialized: header.serialized,
-            item: EncodedItem::from_bytes(value.slice(CHECKED_FROM + header.len..)),
-        })
+        Header::parse(version, flags, rest)
+            .ok_or_else(|| corrupt("the header is not of its format"))
     }
 }
 

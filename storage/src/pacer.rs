@@ -20,6 +20,12 @@ impl Pacer {
         start - now
     }
 
+    /// The pause until the next turn begins.
+    #[must_use]
+    pub const fn pause(&self, now: Duration) -> Duration {
+        self.end.saturating_sub(now)
+    }
+
     /// Shortens the turns so far, so that the next pause is at most `pause_max`.
     pub fn limit_pause(&mut self, pause_max: Duration, now: Duration) {
         self.end = self.end.min(now.saturating_add(pause_max));

@@ -17,17 +17,17 @@
 //!   does. See `journal_files.rs`.
 //! - *Endless waits.* A commit of fjall sleeps until its threads have flushed and compacted enough,
 //!   even if these threads have died of an error. So this engine waits first, before fjall's own
-//!   limits are reached. It checks for poisoning, and gives up after a while.
+//!   limits are reached. It checks for poisoning, and gives up after a while. Writers avoid that
+//!   wait if they keep to [`Engine::write_limit`]: see `write_limit.rs`.
 //! - *Early merges.* fjall rewrites a whole level for every four memtables. So threads of this
 //!   engine decide when they are merged, and how fast: see `compaction_threads.rs` and
 //!   `compaction_pace.rs`.
-//! - *Many files.* The time in which a merge blocks reads and writes grows faster than the number
+//! - *Many files.* The time in which a merge blocks writes grows faster than the number
 //!   of files. So large levels have large files: see `levels.rs`.
 //! - *Half a batch in a snapshot.* When a flush or compaction ends, it makes all sequence numbers
 //!   up to its own visible, also those of a batch that is still being written to the memtable. A
-//!   snapshot opened at that moment shows half of the batch. So snapshots are opened only between
-//!   commits, one after each, and readers share them without waiting for a commit. All reads use
-//!   them: a read without a snapshot could show more than the next read with one.
+//!   snapshot opened at that moment shows half of the batch. So all reads use a view that was opened
+//!   between two commits: see `view.rs`.
 //! - *Memtables.* fjall stores their size when the keyspace is created, and ignores later settings.
 //!   So this engine rotates them. Each has a quarter of the configured buffer size, and up to four
 //!   exist while flushes and merges run.
@@ -35,7 +35,7 @@
 //!   are also synced while they grow: see `early_sync.rs`. For the journal, [`Engine::flush_ahead`]
 //!   does the same. Removed files are freed in pieces: see `slow_removal.rs`.
 //! - *Locks.* fjall blocks commits while it syncs the journal, so this engine's own syncs use other
-//!   descriptors. fjall also blocks reads while it frees a memtable: see `memtables.rs`.
+//!   descriptors. It also locks the tree while it syncs a list of files, so reads use `view.rs`.
 //! - *Merges.* The index of a new file refers to the last key of each block, and that key keeps its
 //!   whole block in memory until the index is written. With an index in one part, this is all data
 //!   of the file, before compression. So merged files have partitioned indexes.
@@ -46,10 +46,8 @@
 //!   hundred items that are written all the time would take milliseconds. After a flush, only one
 //!   version of each is left. So slow scans cause a rotation of the memtable now and then: see
 //!   `slow_scans.rs`.
-//! - *Versions of the tree.* fjall keeps all of them since the oldest snapshot, with their
-//!   memtables and files. A comparison of replicas that reads for a minute would keep everything in
-//!   memory that is written in that minute. So versions that nobody reads are dropped: see
-//!   `versions.rs`.
+//! - *Versions of the tree.* fjall keeps old ones until the next rotation, with their memtables and
+//!   files. Views do not need them, so this engine drops them earlier.
 //! - *Versions on disk.* A flush drops old versions only up to the oldest open snapshot. fjall
 //!   recomputes which snapshot is the oldest only after it has started the flush, or when 10,000
 //!   snapshots were closed. So this engine opens and closes 10,000 snapshots before it rotates a
@@ -68,13 +66,14 @@ mod hidden;
 mod journal;
 mod journal_files;
 mod levels;
-mod memtables;
 mod reclaim;
+mod scan;
 mod slow_removal;
 mod slow_scans;
 mod stored_options;
-mod versions;
+mod view;
 mod working_directory;
+mod write_limit;
 mod write_rate;
 
 use std::collections::BTreeSet;
@@ -84,14 +83,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use fjall::{AbstractTree, Readable};
+use fjall::SeqNo;
 use stator_model::sync::Mutex;
 
 use self::compression::CompressionSwitch;
 use self::database::OpenDatabase;
 use self::faults::{fault, read_fault};
 use self::reclaim::Reclaim;
-use self::slow_scans::thread_cpu_time;
+use self::view::{Sources, View};
 use self::working_directory::with_working_directory;
 use super::open::{DAMAGED, remove, write_file};
 use super::slot::Slot;
@@ -129,10 +128,10 @@ struct FileCounter {
 impl FileCounter {
     /// Counts the files that are new since the last call.
     fn count_new(&mut self, open: &OpenDatabase) {
-        let version = open.keyspace.tree.current_version();
-        let new = version.iter_tables().filter(|table| !self.present.contains(&table.id()));
+        let sources = open.view().sources;
+        let new = sources.files().filter(|table| !self.present.contains(&table.id()));
         self.written_bytes += new.map(|table| table.metadata.file_size).sum::<u64>();
-        self.present = version.iter_tables().map(|table| table.id()).collect();
+        self.present = sources.files().map(|table| table.id()).collect();
     }
 }
 
@@ -179,8 +178,7 @@ impl Reader for FjallEngine {
             return Ok(None);
         }
         let open = self.slot.get()?;
-        let value = open.view().get(&open.keyspace, key).map_err(|e| read_fault("reading", e))?;
-        Ok(value.map(Bytes::from))
+        open.view().get(key)
     }
 
     fn scan(&self, range: &KeyRange, direction: Direction, visit: &mut Visitor<'_>) -> Result<()> {
@@ -243,14 +241,7 @@ impl Engine for FjallEngine {
     fn flush(&self) -> Result<()> {
         let written = self.journal_written_bytes.load(Ordering::Relaxed);
         self.journal_synced_bytes.store(written, Ordering::Relaxed);
-        let open = self.slot.get()?;
-        open.sync()?;
-        // Renew the shared snapshot even if nothing is written, because an old snapshot keeps
-        // compaction from dropping obsolete versions.
-        if let Some(commits) = open.commits.try_lock() {
-            open.renew_view(&commits);
-        }
-        Ok(())
+        self.slot.get()?.sync()
     }
 
     fn discard(&self, ranges: &[KeyRange]) -> Result<()> {
@@ -268,6 +259,10 @@ impl Engine for FjallEngine {
 
     fn write_rate(&self) -> u64 {
         self.slot.try_get().map_or(0, |open| open.merger.pace().writes().rate(crate::clock::now()))
+    }
+
+    fn write_limit(&self) -> Option<u64> {
+        self.slot.try_get()?.write_limit.get()
     }
 
     fn merge_pauses(&self) -> Duration {
@@ -289,7 +284,9 @@ impl Engine for FjallEngine {
 
     fn snapshot(&self) -> Option<Box<dyn Reader>> {
         let open = self.slot.get().ok()?;
-        Some(Box::new(Snapshot { view: open.view(), open: Arc::downgrade(&open) }))
+        let View { sources, seqno } = open.view();
+        let (open, sources) = (Arc::downgrade(&open), Arc::downgrade(&sources));
+        Some(Box::new(Snapshot { open, sources, seqno }))
     }
 
     fn isolation(&self) -> Isolation {
@@ -329,17 +326,20 @@ impl Engine for FjallEngine {
     }
 }
 
-/// A snapshot at a sequence number. It does not keep the database open, because a reopening must
-/// not wait for a slow receiver.
+/// A view that does not keep the database open, because a reopening must not wait for a slow
+/// receiver. The open database keeps its sources.
 struct Snapshot {
     open: Weak<OpenDatabase>,
-    view: Arc<fjall::Snapshot>,
+    sources: Weak<Sources>,
+    seqno: SeqNo,
 }
 
 impl Snapshot {
-    fn open(&self) -> Result<Arc<OpenDatabase>> {
+    fn read<T>(&self, read: impl FnOnce(&OpenDatabase, &View) -> Result<T>) -> Result<T> {
         let reopened_error = || Error::Engine("the engine was reopened after this snapshot".into());
-        self.open.upgrade().ok_or_else(reopened_error)
+        let open = self.open.upgrade().ok_or_else(reopened_error)?;
+        let sources = self.sources.upgrade().ok_or_else(reopened_error)?;
+        read(&open, &View { sources, seqno: self.seqno })
     }
 }
 
@@ -348,52 +348,26 @@ impl Reader for Snapshot {
         if !is_key(key) {
             return Ok(None);
         }
-        let open = self.open()?;
-        let value = self.view.get(&open.keyspace, key).map_err(|e| read_fault("reading", e))?;
-        Ok(value.map(Bytes::from))
+        self.read(|_, view| view.get(key))
     }
 
     fn scan(&self, range: &KeyRange, direction: Direction, visit: &mut Visitor<'_>) -> Result<()> {
         let Some(bounds) = bounds(range) else { return Ok(()) };
-        walk(&*self.open()?, &self.view, bounds, direction, visit)
+        self.read(|open, view| walk(open, view, bounds, direction, visit))
     }
 }
 
+/// Scans a view, and reports the scan to those who decide on flushes and merges.
 fn walk(
     open: &OpenDatabase,
-    view: &fjall::Snapshot,
+    view: &View,
     bounds: Bounds<'_>,
     direction: Direction,
     visit: &mut Visitor<'_>,
 ) -> Result<()> {
-    let (mut items, mut bytes, begun) = (0, 0, thread_cpu_time());
-    let walked =
-        walk_all(view.range::<&[u8], _>(&open.keyspace, bounds), direction, &mut |k, v| {
-            items += 1;
-            bytes += v.len();
-            visit(k, v)
-        });
     open.merger.record_scan();
-    // Do not record scans of a local index, whose values are empty. Their time includes the lookups
-    // of the items, so it does not show a slow memtable.
-    if bytes > 0 {
-        open.slow_scans.record(items, bytes, thread_cpu_time().saturating_sub(begun));
-    }
-    walked
-}
-
-fn walk_all(mut found: fjall::Iter, direction: Direction, visit: &mut Visitor<'_>) -> Result<()> {
-    loop {
-        let next = match direction {
-            Direction::Forward => found.next(),
-            Direction::Backward => found.next_back(),
-        };
-        let Some(next) = next else { return Ok(()) };
-        let (key, value) = next.into_inner().map_err(|e| read_fault("scanning", e))?;
-        if *key != *hidden::ANCHOR && visit(key.into(), value.into())?.is_break() {
-            return Ok(());
-        }
-    }
+    open.slow_scans.record(view.scan(bounds, direction, visit)?);
+    Ok(())
 }
 
 #[cfg(test)]

@@ -210,6 +210,12 @@ pub trait Engine: Reader + 'static {
     fn write_rate(&self) -> u64 {
         0
     }
+    /// While merges lag: the bytes per second that the engine can take until they have caught up.
+    /// Faster writes would soon have to wait for a whole merge. This call itself never waits.
+    #[doc(hidden)]
+    fn write_limit(&self) -> Option<u64> {
+        None
+    }
     /// How long merges have paused so far, to keep writes fast.
     fn merge_pauses(&self) -> Duration {
         Duration::ZERO

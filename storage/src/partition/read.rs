@@ -86,7 +86,7 @@ pub fn get(
     }
     let key = item_key(spec.table_id, key);
     match reader.get(&key)? {
-        Some(value) => Ok(Some(StoredItem::open(&value, &key)?.item)),
+        Some(value) => Ok(Some(StoredItem::open_item(value, &key)?)),
         None => Ok(None),
     }
 }
@@ -184,10 +184,10 @@ impl PageScope<'_> {
         &self,
         reader: &dyn Reader,
         mut key: Bytes,
-        value: &Bytes,
+        value: Bytes,
     ) -> Result<Option<(Bytes, EncodedItem)>, Error> {
         let Some(number) = self.index else {
-            let item = StoredItem::open(value, &key)?.item;
+            let item = StoredItem::open_item(value, &key)?;
             key.advance(ITEM_PREFIX_BYTES.min(key.len()));
             return Ok(Some((key, item)));
         };
@@ -200,7 +200,7 @@ impl PageScope<'_> {
             LocalIndexKey::split(schema, index, &index_key).ok_or_else(schema_mismatch)?;
         let item_key = item_key(self.spec.table_id, &primary);
         let Some(value) = reader.get(&item_key)? else { return Ok(None) };
-        let item = StoredItem::open(&value, &item_key)?.item;
+        let item = StoredItem::open_item(value, &item_key)?;
         let current_key = LocalIndexKey::of_item(index, &primary, &item);
         let is_here = current_key.is_ok_and(|it| it.is_some_and(|it| *it.bytes() == index_key));
         Ok(is_here.then_some((index_key, item)))
@@ -228,7 +228,7 @@ fn fill(
     let mut refused = None;
     let mut read = 0u32;
     reader.scan(range, direction, &mut |key, value| {
-        let Some((key, item)) = reading.resolve(reader, key, &value)? else {
+        let Some((key, item)) = reading.resolve(reader, key, value)? else {
             return Ok(ControlFlow::Continue(()));
         };
         let step = page.scanned_bytes() / BYTES_BETWEEN_CHECKS;

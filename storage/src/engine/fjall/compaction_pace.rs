@@ -40,7 +40,7 @@ const TREE_SECONDS: u64 = 600;
 /// merged only while the first one has few files, which is a third of the time.
 const REWRITES_PER_DOUBLING: u64 = 3 * 3;
 /// With this many files in the first level, merges do not pause.
-const FILES_URGENT: u64 = FILES_MAX as u64 - 2;
+pub(super) const FILES_URGENT: u64 = FILES_MAX as u64 - 2;
 /// A merge pauses after this many bytes. Each item counts `ITEM_BYTES` more, for its processor time.
 const PIECE_BYTES: u64 = 64 << 10;
 const ITEM_BYTES: usize = 64;

@@ -1,16 +1,17 @@
-//! The open database: opening it, commits and the snapshots after them, and waits for flushes and
+//! The open database: opening it, commits and the views after them, and waits for flushes and
 //! compaction.
 
 use std::fs;
+use std::hash::{BuildHasher as _, RandomState};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 use std::thread::sleep;
 use std::time::Duration;
 
-use fjall::{AbstractTree, CompressionType, Database, Keyspace, PersistMode};
-use stator_model::sync::{Mutex, RwLock};
+use fjall::{AbstractTree, CompressionType, Database, Keyspace, PersistMode, SeqNo};
+use stator_model::sync::Mutex;
 
 use super::compaction_pace::PausingFilters;
 use super::compaction_plan::FILES_MAX;
@@ -19,11 +20,12 @@ use super::compression::data_bytes;
 use super::faults::fault;
 use super::journal;
 use super::journal_files::JournalFiles;
-use super::memtables::SealedMemtables;
 use super::slow_removal::SlowRemoval;
 use super::slow_scans::SlowScans;
 use super::stored_options::{compressed, is_compressed, plain};
-use super::versions::ReadSnapshots;
+use super::view::{Sources, View, Views};
+use super::write_limit::WriteLimit;
+use crate::clock::now;
 use crate::engine::first_failure::FirstFailure;
 use crate::engine::{Change, EngineOptions};
 use crate::error::{Error, Result};
@@ -38,7 +40,7 @@ const MIN_JOURNAL_BYTES: u64 = 64 << 20;
 /// Writes wait if more memtables than this are sealed, or if level 0 has `RUNS_MAX` runs. fjall's
 /// own limits are 4 and 30, where a commit may block forever.
 const SEALED_MAX: usize = 1;
-const RUNS_MAX: usize = 24;
+pub(super) const RUNS_MAX: usize = 24;
 /// fjall recomputes the oldest open snapshot each time this many snapshots have been closed.
 const SNAPSHOTS_CLOSED: u32 = 10_000;
 /// A stalled write sleeps for `STALL` at most this many times (a minute in total), and then fails.
@@ -49,11 +51,9 @@ const STALL: Duration = Duration::from_millis(5);
 
 /// An open fjall database. Its directory stays locked until both `db` and `keyspace` are dropped.
 pub(super) struct OpenDatabase {
-    /// The snapshot that readers share. It was opened while no commit was in progress.
-    pub(super) view: RwLock<Arc<fjall::Snapshot>>,
-    /// Earlier snapshots that are still being read.
-    pub(super) in_use_snapshots: ReadSnapshots,
-    /// Locked while a batch is committed and the next snapshot is opened.
+    /// Comes before `db`, so that it drops its files while the directory is locked.
+    pub(super) views: Views,
+    /// Locked while a batch is committed and the next view is opened.
     pub(super) commits: Mutex<()>,
     /// Keeps discarded files on the disk, until [`Self::remove_discarded`] drops them.
     pub(super) discarded: Mutex<Vec<lsm_tree::Table>>,
@@ -62,8 +62,11 @@ pub(super) struct OpenDatabase {
     pub(super) db: Database,
     /// Whether new sorted files are compressed.
     pub(super) is_compressed: bool,
-    /// The size at which a memtable is rotated.
-    pub(super) memtable_bytes: u64,
+    memtable_bytes: u64,
+    /// The size at which the active memtable is rotated. That of the first one is random. Otherwise
+    /// all replicas would flush at the same moments, because they get the same bytes.
+    rotation_bytes: AtomicU64,
+    pub(super) write_limit: WriteLimit,
     pub(super) slow_scans: SlowScans,
     pub(super) journal_files: JournalFiles,
     removal: Mutex<SlowRemoval>,
@@ -76,7 +79,6 @@ pub(super) struct OpenDatabase {
     /// Locked during a sync, because only one of two concurrent syncs would get an error.
     syncing: Mutex<()>,
     pub(super) failed: Arc<FirstFailure>,
-    pub(super) sealed: SealedMemtables,
 }
 
 impl OpenDatabase {
@@ -115,19 +117,21 @@ impl OpenDatabase {
         let db = open_database(data, options)?;
         let create = || if options.compresses { compressed() } else { plain() };
         let keyspace = db.keyspace(KEYSPACE, create).map_err(|e| fault("opening", e))?;
-        let view = RwLock::new(Arc::new(db.snapshot()));
-        let (in_use_snapshots, commits, slow_scans, failed) = Default::default();
+        let (commits, slow_scans, failed) = Default::default();
+        let memtable_bytes = memtable_bytes(options);
+        let head_start = RandomState::new().hash_one(()) % (memtable_bytes / 2 + 1);
         let journal_files = JournalFiles::new(data)?;
         let merger = Merger::start((&db, &keyspace), &failed, options)?;
         Ok(Self {
             is_compressed: is_compressed(&keyspace),
-            view,
-            in_use_snapshots,
+            views: Views::new(&db, &keyspace),
             commits,
             merger,
             keyspace,
             db,
-            memtable_bytes: memtable_bytes(options),
+            memtable_bytes,
+            rotation_bytes: AtomicU64::new(memtable_bytes - head_start),
+            write_limit: WriteLimit::new(memtable_bytes),
             slow_scans,
             journal_files,
             discarded: Mutex::default(),
@@ -136,7 +140,6 @@ impl OpenDatabase {
             had_room: AtomicBool::new(false),
             syncing: Mutex::default(),
             failed,
-            sealed: SealedMemtables::default(),
         })
     }
 
@@ -148,22 +151,27 @@ impl OpenDatabase {
         self.removal.lock()
     }
 
-    pub(super) fn view(&self) -> Arc<fjall::Snapshot> {
-        Arc::clone(&self.view.read())
+    pub(super) fn view(&self) -> View {
+        self.views.current()
     }
 
-    /// Opens a new shared snapshot. The guard proves that no commit is in progress.
-    pub(super) fn renew_view(&self, _: &MutexGuard<'_, ()>) {
-        let new = Arc::new(self.db.snapshot());
-        let old = {
-            let mut view = self.view.write();
-            std::mem::replace(&mut *view, new)
-        };
-        // Track the old snapshot if readers still use it. The reference count is reliable, because
-        // no new reader can get this snapshot.
-        if Arc::strong_count(&old) > 1 {
-            self.in_use_snapshots.add(&old);
+    /// Opens the next view. The guard proves that no commit is in progress.
+    pub(super) fn renew_view(&self, commits: &MutexGuard<'_, ()>) -> Arc<Sources> {
+        let sources = self.views.renew(&self.db, &self.keyspace, commits);
+        let buffered_bytes = sources.memtables.iter().map(|it| it.size()).sum();
+        self.write_limit.update(sources.first_runs as u64, buffered_bytes, now);
+        sources
+    }
+
+    /// Drops fjall's old versions of the tree, and then all that no view holds.
+    pub(super) fn drop_versions(&self) -> Result<()> {
+        let (tree, path) = (&self.keyspace.tree, self.keyspace.path());
+        if tree.version_free_list_len() > 0 {
+            let dropped = tree.get_version_history_lock().maintenance(path, SeqNo::MAX);
+            dropped.map_err(|e| fault("dropping versions", e.into()))?;
         }
+        self.views.free_unused();
+        Ok(())
     }
 
     /// Commits a batch with distinct keys. Returns whether the memtable was full, so that a new one
@@ -171,23 +179,23 @@ impl OpenDatabase {
     pub(super) fn commit(&self, changes: Vec<Change>) -> Result<bool> {
         let commits = self.commits.lock();
         self.write(changes, &commits)?;
-        let is_flushing = self.keyspace.tree.sealed_memtable_count() > 0;
+        let sources = self.renew_view(&commits);
+        let is_flushing = sources.is_flushing();
         if self.may_have_new_journal.swap(is_flushing, Ordering::Relaxed) || is_flushing {
             self.journal_files.open_new()?;
         }
-        self.renew_view(&commits);
-        let bytes = self.keyspace.tree.active_memtable().size();
+        let (bytes, bytes_max) =
+            (sources.active().size(), self.rotation_bytes.load(Ordering::Relaxed));
         // An early rotation during a flush would stall the writes.
-        let is_full = bytes > self.memtable_bytes
+        let is_full = bytes > bytes_max
             || (!is_flushing
                 && self.slow_scans.needs_rotation(bytes, || data_bytes(&self.keyspace)));
         let has_room = !is_flushing
-            && bytes < self.memtable_bytes / 64 * 63
-            && self.keyspace.tree.l0_run_count() < usize::from(FILES_MAX);
+            && bytes < bytes_max / 64 * 63
+            && sources.first_runs < usize::from(FILES_MAX);
         self.had_room.store(has_room, Ordering::Relaxed);
         if is_full {
             self.rotate(&commits)?;
-            self.drop_versions(&commits)?;
         }
         Ok(is_full)
     }
@@ -225,17 +233,15 @@ impl OpenDatabase {
     }
 
     /// Starts a new memtable and flushes the old one.
-    pub(super) fn rotate(&self, _: &MutexGuard<'_, ()>) -> Result<()> {
+    pub(super) fn rotate(&self, commits: &MutexGuard<'_, ()>) -> Result<()> {
         // Bounds the memory if nobody flushes the engine.
-        self.sealed.free_unused();
-        let memtable = self.keyspace.tree.active_memtable();
-        if !memtable.is_empty() {
-            self.sealed.add(memtable);
-        }
+        self.drop_versions()?;
+        self.rotation_bytes.store(self.memtable_bytes, Ordering::Relaxed);
         self.may_have_new_journal.store(true, Ordering::Relaxed);
         self.had_room.store(false, Ordering::Relaxed);
         self.close_snapshots();
         self.keyspace.rotate_memtable().map_err(|e| fault("rotating the memtable", e))?;
+        self.renew_view(commits);
         self.merger.note_rotation();
         Ok(())
     }
@@ -248,17 +254,15 @@ impl OpenDatabase {
 
     /// Frees a piece of the removed files, and the flushed memtables.
     pub(super) fn free_unused(&self) {
-        // This comes first, because dropping versions removes files.
-        self.removal().step(&self.keyspace);
-        let tree = &self.keyspace.tree;
-        if self.sealed.count() > tree.sealed_memtable_count()
-            && tree.version_free_list_len() > 0
+        if self.views.is_outdated(&self.keyspace)
             && let Some(commits) = self.commits.try_lock()
         {
-            // The next rotation tries again, and reports a failure.
-            let _ = self.drop_versions(&commits);
+            self.renew_view(&commits);
         }
-        self.sealed.free_unused();
+        // This comes first, because dropping versions removes files.
+        self.removal().step(&self.keyspace);
+        // The next rotation tries again, and reports a failure.
+        let _ = self.drop_versions();
     }
 
     /// Fails if a background thread has died of an error.

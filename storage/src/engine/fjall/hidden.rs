@@ -7,7 +7,8 @@
 //! |---|---|
 //! | `Keyspace::tree`, `AbstractTree`, `LsmError` | the sizes of memtables and levels, merges, dropping ranges |
 //! | `AbstractTree::current_version`, `Table::{metadata, scan}` | lists of files, the search for damage |
-//! | `AbstractTree::get_version_history_lock`, `Snapshot::seqno` | `versions.rs` |
+//! | `AbstractTree::get_version_history_lock` | dropping old versions of the tree |
+//! | `Memtable::{id, get, items}`, `Table::{get, range}`, the hash of filters, `Tree::create_internal_range` | `view.rs`, `scan.rs` |
 //! | `Keyspace::rotate_memtable` | memtables of the configured size |
 //! | `Database::{write_buffer_size, active_compactions}` | memory, and disk space for merges |
 //! | `Keyspace::{config, id}`, the fields of `KeyspaceCreateOptions` | `stored_options.rs` |
@@ -21,6 +22,8 @@
 //! | the format and the names of journals | `tests.rs` |
 //! | the directory and the names of sorted files | `sorted_files_are_in_the_expected_directory` |
 //! | the directory, keys and values of the meta tree, which an open database does not write | `every_option_of_the_layout_can_be_replaced` |
+//! | memtables have consecutive ids, and are flushed in their order | `a_view_has_the_memtables_that_are_being_flushed` |
+//! | a merged file stays until its last `Table` is dropped | `a_long_read_keeps_only_its_own_memtables_and_files` |
 //! | how `Leveled` chooses a level | `each_strategy_merges_only_its_own_levels` |
 //! | the meta tree is not compressed | `only_sorted_files_are_compressed_and_only_on_request` |
 //! | the oldest snapshot is recomputed after 10,000 closed ones | `old_versions_are_not_written_to_the_disk` |
@@ -48,7 +51,7 @@ pub(super) fn file_ids(keyspace: &Keyspace) -> SequenceNumberCounter {
     }
 }
 
-/// Uses up a sequence number, so that the next snapshot reads the latest version of the tree.
-pub(super) fn advance_seqno(db: &Database) {
-    db.supervisor.snapshot_tracker.publish(db.supervisor.seqno.next());
+/// A sequence number above those of all committed batches. No later batch gets a lower one.
+pub(super) fn visible_seqno(db: &Database) -> SeqNo {
+    db.supervisor.snapshot_tracker.get()
 }

@@ -1,7 +1,7 @@
 //! Gives large levels large files, so that their number stays small (R80).
 //!
 //! For levels of n files, fjall takes n³/6 steps to choose a merge, and n² steps to install its
-//! result. Reads and writes wait for both. Another crate can replace neither, because the trait of
+//! result. Writes wait for both. Another crate can replace neither, because the trait of
 //! strategies has private types. So a level's files grow with its bytes.
 //!
 //! A strategy of fjall has only one size of files. So each merge into large files gets a strategy

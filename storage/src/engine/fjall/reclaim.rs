@@ -33,7 +33,7 @@ use fjall::compaction::Leveled;
 use stator_model::sync::Mutex;
 
 use super::compaction_space::{FILE_BYTES, free_bytes};
-use super::hidden::{advance_seqno, oldest_snapshot};
+use super::hidden::oldest_snapshot;
 use super::levels::{Level, levels};
 use super::{OpenDatabase, fault, read_fault};
 use crate::engine::open::remove;
@@ -143,9 +143,10 @@ impl Reclaim {
         let tree = &open.keyspace.tree;
         // Delete the files that the last merge has replaced, because the next merge may need their
         // space.
-        if tree.version_free_list_len() > 0 {
+        if tree.version_free_list_len() > 0 || open.views.is_outdated(&open.keyspace) {
             open.release()?;
         }
+        open.views.free_unused();
         if open.remove_discarded() {
             return Ok(true);
         }
@@ -224,7 +225,7 @@ impl OpenDatabase {
         if discarded.is_empty() {
             return Ok(());
         }
-        // A file's last owner removes it. That must not be a version: reads and writes wait while
+        // A file's last owner removes it. That must not be a version: writes wait while
         // one is dropped, and a file system can take a second to free a gigabyte.
         self.release()?;
         // On a full disk, the caller's deletes need the space at once.
@@ -299,7 +300,7 @@ impl OpenDatabase {
         self.rotate(&commits)
     }
 
-    /// Removes the files that are in no version of the tree, unless files are being written.
+    /// Removes the files that are neither in the tree nor in a view, unless files are being written.
     fn remove_orphans(&self) -> Result<()> {
         let tree = &self.keyspace.tree;
         let dir = self.tables_dir();
@@ -315,13 +316,11 @@ impl OpenDatabase {
         // A check for damage may still read a file that is removed here, so it must not shrink.
         let mut removal = self.removal();
         removal.finish();
-        // Remove nothing while a compaction writes files, or while a reader may open the files of
-        // an old tree version.
-        if self.db.active_compactions() > 0 || tree.version_free_list_len() > 0 {
+        if self.db.active_compactions() > 0 {
             return Ok(());
         }
-        let version = tree.current_version();
-        let present: BTreeSet<u64> = version.iter_tables().map(|table| table.id()).collect();
+        let mut present = self.views.file_ids();
+        present.extend(tree.current_version().iter_tables().map(|table| table.id()));
         for entry in listed {
             let id = entry.file_name().to_str().and_then(|name| name.parse().ok());
             if id.is_some_and(|id| !present.contains(&id)) {
@@ -333,12 +332,8 @@ impl OpenDatabase {
 
     /// Drops old versions of the tree, and the files that only they contain.
     pub(super) fn release(&self) -> Result<()> {
-        let commits = self.commits.lock();
-        advance_seqno(&self.db);
-        self.renew_view(&commits);
-        self.drop_versions(&commits)?;
-        drop(commits);
-        self.sealed.free_unused();
+        self.renew_view(&self.commits.lock());
+        self.drop_versions()?;
         // Syncing closes the journals that fjall has deleted, which frees their disk space. If it
         // fails, the next write or flush reports the error.
         let _ = self.sync_journals();

@@ -1,4 +1,4 @@
-//! Detects that a memtable contains many old versions, by the time that scans take.
+//! Detects that a memtable contains many old versions, by the number that scans skip.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use stator_model::backoff::Backoff;
 use stator_model::sync::Mutex;
 
+use super::scan::ScanCounts;
 use crate::clock::now;
 
-/// Only scans of at least `SCAN_ITEMS_MIN` items count. A scan is slow if it takes `SCAN_SLOW` of
-/// processor time per item, which is ten times the normal value, and `SCAN_SLOW_KIB` for each KiB.
-const SCAN_ITEMS_MIN: u32 = 16;
-pub(super) const SCAN_SLOW: Duration = Duration::from_micros(4);
-const SCAN_SLOW_KIB: Duration = Duration::from_micros(2);
+/// Only scans of at least `SCAN_ITEMS_MIN` items count. A scan is slow if it skips more than
+/// `SKIPPED_MAX` old versions and tombstones for each item.
+const SCAN_ITEMS_MIN: u64 = 16;
+const SKIPPED_MAX: u64 = 8;
 /// After this many slow scans in a row, the memtable is rotated early. It must have at least
 /// `MEMTABLE_BYTES_MIN`, and early rotations are at least `ROTATED_EVERY` apart.
 pub(super) const SLOW_SCANS: u64 = 3;
@@ -22,12 +22,6 @@ const ROTATED_EVERY: Duration = Duration::from_millis(500);
 /// a merge, so they are spaced out to stay within `REWRITTEN_BYTES_PER_SECOND`.
 const MERGED_BYTES_MAX: u64 = 256 << 20;
 const REWRITTEN_BYTES_PER_SECOND: u64 = 16 << 20;
-
-/// The processor time of this thread, which does not depend on other work on the machine.
-pub(super) fn thread_cpu_time() -> Duration {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or_default())
-}
 
 /// Decides whether slow scans should cause a rotation of the memtable.
 #[derive(Default)]
@@ -42,12 +36,10 @@ pub(super) struct SlowScans {
 }
 
 impl SlowScans {
-    /// Records the number of items, their bytes, and the processor time of a scan.
-    pub(super) fn record(&self, items: u32, bytes: usize, took: Duration) {
-        let kib = u32::try_from(bytes >> 10).unwrap_or(u32::MAX);
-        if items >= SCAN_ITEMS_MIN && took > SCAN_SLOW * items + SCAN_SLOW_KIB.saturating_mul(kib) {
+    pub(super) fn record(&self, ScanCounts { visited, skipped }: ScanCounts) {
+        if visited >= SCAN_ITEMS_MIN && skipped > SKIPPED_MAX * visited {
             self.slow_scans.fetch_add(1, Ordering::Relaxed);
-        } else if items >= SCAN_ITEMS_MIN {
+        } else if visited >= SCAN_ITEMS_MIN {
             self.slow_scans.store(0, Ordering::Relaxed);
             self.useless_rotations.store(0, Ordering::Relaxed);
         }
@@ -69,8 +61,7 @@ impl SlowScans {
         let mut rotated = self.rotated.lock();
         let rewritten = sorted_bytes().min(MERGED_BYTES_MAX) / 4;
         let pause = Duration::from_millis(1000 * rewritten / REWRITTEN_BYTES_PER_SECOND);
-        // Scans may be slow for another reason, such as an expensive filter. So the pause gets
-        // longer if rotations do not help.
+        // The skipped versions may be in files. So the pause gets longer if rotations do not help.
         let first = pause.max(ROTATED_EVERY);
         let useless = self.useless_rotations.load(Ordering::Relaxed);
         let pause = Backoff::new(first, first * 256).pause_after(useless);

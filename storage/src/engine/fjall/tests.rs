@@ -6,9 +6,10 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
+use fjall::AbstractTree;
 use tempfile::TempDir;
 
-use super::slow_scans::{SCAN_SLOW, SLOW_SCANS};
+use super::slow_scans::SLOW_SCANS;
 use super::*;
 use crate::disk::read_from_disk;
 use crate::engine::conformance::{all, open_small, put, puts, scan};
@@ -309,22 +310,17 @@ fn slow_scans_cause_a_rotation_of_the_memtable() {
         }
         open.commit(batch.changes).unwrap()
     };
-    let slow = || open.slow_scans.record(100, 4 << 10, SCAN_SLOW * 200);
-    slow();
-    open.slow_scans.record(100, 4 << 10, SCAN_SLOW * 100);
-    (0..SLOW_SCANS).for_each(|_| slow());
-    assert!(!write(0), "the memtable is too small to rotate");
-    let rotated: Vec<u32> = (1..200).filter(|n| write(*n)).collect();
-    assert_eq!(rotated.len(), 1, "expected one rotation: {rotated:?}");
-    let range = KeyRange { start: Bytes::from_static(&[1]), end: None };
-    let mut found = 0;
-    let mut count = |_, value: Bytes| {
-        assert_eq!(value[..4], 199u32.to_be_bytes());
-        found += 1;
-        Ok(std::ops::ControlFlow::Continue(()))
+    let scans = || {
+        for _ in 0..SLOW_SCANS {
+            let visit = &mut |_, _| Ok(std::ops::ControlFlow::Continue(()));
+            walk(&open, &open.view(), bounds(&all()).unwrap(), Direction::Forward, visit).unwrap();
+        }
     };
-    walk(&open, &open.view(), bounds(&range).unwrap(), Direction::Forward, &mut count).unwrap();
-    assert_eq!(found, 50);
+    assert!(!(0..5).any(write));
+    scans();
+    assert!(!(5..50).any(write), "the scans have skipped few versions");
+    scans();
+    assert!(write(50));
 }
 
 #[test]
@@ -364,6 +360,7 @@ fn sorted_files_are_in_the_expected_directory() {
     batch.put(vec![1], vec![1]);
     open.commit(batch.changes).unwrap();
     open.keyspace.rotate_memtable_and_wait().unwrap();
+    open.release().unwrap();
     let mut tables = FileCounter::default();
     tables.count_new(&open);
     let names = fs::read_dir(open.tables_dir()).unwrap().map(|entry| entry.unwrap().file_name());

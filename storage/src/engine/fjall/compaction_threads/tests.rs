@@ -159,7 +159,7 @@ fn a_flushed_memtable_is_freed_before_the_next_rotation() {
     until("the memtable is freed", || {
         fixture.engine.flush().unwrap();
         fixture.engine.flush_ahead();
-        fixture.engine.slot.get().unwrap().sealed.count() == 0
+        fixture.engine.slot.get().unwrap().views.sealed.lock().is_empty()
     });
 }
 

@@ -142,16 +142,7 @@ fn the_output_of_a_failed_compaction_is_removed() {
     fs::write(open.tables_dir().join("999999"), vec![1; 1 << 20]).unwrap();
     assert!(bytes_on_disk(dir.path()).unwrap() >= before.1 + (1 << 20));
     let reader = open.view();
-    let mut batch = Batch::default();
-    batch.delete(vec![1]);
-    open.commit(batch.changes).unwrap();
-    open.keyspace.rotate_memtable_and_wait().unwrap();
-    open.remove_orphans().unwrap();
-    assert!(
-        open.tables_dir().join("999999").exists(),
-        "files of the reader's version may be among them"
-    );
-    drop(reader);
+    open.keyspace.major_compact().unwrap();
     // Retry, because orphans are not removed while a compaction is running.
     let is_removed = || {
         std::thread::sleep(std::time::Duration::from_millis(10));
@@ -159,7 +150,8 @@ fn the_output_of_a_failed_compaction_is_removed() {
         !open.tables_dir().join("999999").exists()
     };
     assert!((0..1_000).any(|_| is_removed()));
-    assert!(sorted_bytes(dir.path()) >= before.0, "the files in use stay");
+    assert!(reader.sources.files().all(|file| file.path.exists()), "a reader's files stay");
+    assert!(sorted_bytes(dir.path()) >= before.0 / 2 * 3, "so do those of the tree");
 }
 
 #[test]
