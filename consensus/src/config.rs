@@ -15,7 +15,8 @@ pub struct Config {
     pub tick: Duration,
     /// Ticks between a leader's heartbeats.
     pub heartbeat_ticks: usize,
-    /// Maximum number of groups per tick that notify their followers of a commit immediately.
+    /// Maximum number of groups per tick that notify their followers of a commit. They do so
+    /// immediately, or with the next tick under a steady load of over an eighth of `busy_entries`.
     /// Followers of the remaining groups learn of it from the next entry or heartbeat.
     pub commit_broadcasts_max: u64,
     /// A host that has logged more entries than this in the last tick is busy. It broadcasts no

@@ -28,7 +28,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
 use stator_consensus::{
-    AcceptedEntries, Answer, Class, Config, Effects, Event, Host, LogReader, NodeId, PeerMessage,
+    AcceptedEntries, Answer, ApplyJob, Class, Config, Effects, Event, Host, LogReader, NodeId,
+    PeerMessage,
 };
 use stator_storage::Error;
 use stator_storage::log::{Log, LogEntry, LogQueue, Record};
@@ -165,6 +166,9 @@ pub struct HostLoop {
     /// The groups whose applied index the current turn advances.
     applied: Vec<GroupId>,
     timed: TimedWrites,
+    /// Followers' jobs that wait for the next turn. That usually follows the log's write, on its
+    /// thread, so the applier's thread stays asleep.
+    postponed: Vec<ApplyJob>,
 }
 
 struct LogAccess(Arc<Log>);
@@ -282,6 +286,7 @@ impl HostLoop {
             next_states_ns: 0,
             applied: Vec::new(),
             timed: TimedWrites::default(),
+            postponed: Vec::new(),
         }
     }
 
@@ -319,7 +324,8 @@ impl HostLoop {
     fn carry_out(&mut self, effects: Effects<PartitionEvaluator, Token>) {
         self.links.recorder.turn(&effects);
         self.links.disk_space.record_urgent_bytes(effects.urgent_bytes);
-        if !effects.log.is_empty() {
+        let writes_log = !effects.log.is_empty();
+        if writes_log {
             self.waiting.push(effects.turn, effects.log, self.links.batch_bytes_max);
             self.write_log();
         }
@@ -340,10 +346,15 @@ impl HostLoop {
         if has_sent {
             links.outbound.flush_messages();
         }
+        links.applier.apply(std::mem::take(&mut self.postponed));
         for job in effects.install {
             links.applier.install(job);
         }
-        links.applier.apply(effects.apply);
+        if writes_log && effects.apply.iter().all(|job| !job.is_awaited) {
+            self.postponed = effects.apply;
+        } else {
+            links.applier.apply(effects.apply);
+        }
         for (token, answer) in effects.answers {
             // The caller may have stopped waiting.
             let _ = token.answer.send(answer);

@@ -262,10 +262,13 @@ impl<E: Evaluator, T> Group<E, T> {
         is_ready || self.has_unfinished(cx)
     }
 
-    /// Whether the passing of time may cause work: a lease to renew, a request to retry, memory to
-    /// free.
+    /// Whether the passing of time may cause work: a lease to renew, a commit to broadcast, a
+    /// request to retry, memory to free.
     fn has_unfinished(&self, cx: &Context<'_, E, T>) -> bool {
-        let is_steady_leader = |leading: Leading| leading.ready && !self.renews_lease(cx);
+        let has_commit = cx.commit_broadcasts_left > 0
+            && self.node.raft.raft_log.committed > self.last_broadcast_commit;
+        let is_steady_leader =
+            |leading: Leading| leading.ready && !has_commit && !self.renews_lease(cx);
         !self.leading.is_none_or(is_steady_leader)
             || !self.is_idle()
             || self.eager

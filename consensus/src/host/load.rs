@@ -1,9 +1,13 @@
 //! What a busy host leaves out or puts off: work that only makes eventually consistent reads
 //! fresher.
 //!
-//! A quiet host tells followers of each commit at once, and they apply it at once. Under load, that
-//! would double the messages, and each entry would need a batch of the engine. So commits wait for
-//! the next entry or heartbeat, and all followers of the host apply their entries together.
+//! | load | followers learn of a commit | followers apply it |
+//! |---|---|---|
+//! | quiet | at once | at once |
+//! | steady | with the next entry or tick | at once |
+//! | busy | with the next entry or heartbeat | in batches, for all groups of the host |
+//!
+//! A message for each commit would double the messages and the wake-ups of a write.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +19,10 @@ use crate::config::Config;
 use crate::group::nanos;
 use crate::types::GroupId;
 
+/// A host has a steady load after this many ticks in a row, each with more than an eighth of
+/// `busy_entries`. Shorter bursts, such as the creation of a table, wait for their followers.
+const STEADY_TICKS: u64 = 4;
+
 /// The recent load of a host.
 #[derive(Debug, Default)]
 pub(super) struct HostLoad {
@@ -23,6 +31,7 @@ pub(super) struct HostLoad {
     /// Groups that have broadcast a commit since the last tick.
     commit_broadcasts: u64,
     is_busy: bool,
+    steady_ticks: u64,
     /// Until when followers put off their entries.
     defers_until_ns: u64,
     /// The followers that have done so.
@@ -32,13 +41,16 @@ pub(super) struct HostLoad {
 impl HostLoad {
     /// Starts the next tick.
     pub(super) fn tick(&mut self, config: &Config) {
-        self.is_busy = std::mem::take(&mut self.entries) > config.busy_entries;
+        let entries = std::mem::take(&mut self.entries);
+        self.is_busy = entries > config.busy_entries;
+        self.steady_ticks =
+            if entries > config.busy_entries / 8 { self.steady_ticks + 1 } else { 0 };
         self.commit_broadcasts = 0;
     }
 
-    /// How many more groups may broadcast a commit in this tick.
-    pub(super) const fn commit_broadcasts_left(&self, config: &Config) -> u64 {
-        if self.is_busy {
+    /// How many more groups may broadcast a commit in this turn.
+    pub(super) const fn commit_broadcasts_left(&self, config: &Config, has_tick: bool) -> u64 {
+        if self.is_busy || self.steady_ticks >= STEADY_TICKS && !has_tick {
             0
         } else {
             config.commit_broadcasts_max.saturating_sub(self.commit_broadcasts)

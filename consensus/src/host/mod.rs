@@ -199,7 +199,7 @@ impl<E: Evaluator, T> Host<E, T> {
             now_ns,
             wall_ms,
             tick: self.tick,
-            commit_broadcasts_left: self.load.commit_broadcasts_left(&self.config),
+            commit_broadcasts_left: self.load.commit_broadcasts_left(&self.config, false),
             defers_applying: self.load.defers(now_ns),
             is_crowded: self.awake.len() as u64 > self.config.crowded_groups(),
             log_full_since: self.log_full_since,
@@ -342,7 +342,7 @@ impl<E: Evaluator, T> Host<E, T> {
         turn.tick = self.tick;
         self.load.tick(&self.config);
         self.early_votes.expire(self.tick.saturating_sub(self.config.election_ticks as u64));
-        turn.commit_broadcasts_left = self.load.commit_broadcasts_left(&self.config);
+        turn.commit_broadcasts_left = self.load.commit_broadcasts_left(&self.config, true);
         if self.tick.is_multiple_of(self.config.heartbeat_ticks as u64) {
             effects.ping.extend(self.peers.nodes());
         }

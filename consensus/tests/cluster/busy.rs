@@ -47,3 +47,24 @@ fn a_follower_that_has_put_off_entries_accepts_the_leadership() {
     put_and_wait(&mut world, 0);
     heal_and_check(&mut world);
 }
+
+#[test]
+fn under_a_steady_load_commits_travel_with_the_next_entry_or_tick() {
+    let mut world = World::with_group(3, 31, Config::default());
+    let mut messages_of = |writes: std::ops::Range<u64>| {
+        let before = world.counts.messages;
+        for value in writes {
+            let begun = world.now;
+            put_and_wait(&mut world, value);
+            world.run((begun + 7 * MS).saturating_sub(world.now));
+        }
+        world.counts.messages - before
+    };
+    messages_of(1..100);
+    // An entry needs four messages, and a broadcast of its commit four more.
+    let messages = messages_of(100..200);
+    assert!(messages < 550, "{messages}");
+    world.run(55 * MS);
+    let committed = [1, 2, 3].map(|node| world.status(node, GROUP).expect("it runs").committed);
+    assert_eq!(committed, [committed[0]; 3]);
+}
