@@ -6,6 +6,10 @@ pub const NEWEST: u32 = WITH_WORK_REPORTS;
 
 /// The format from which nodes report their background work, and its losses are stored.
 pub const WITH_WORK_REPORTS: u32 = 8;
+/// The format from which nodes report how fast they accept writes (R89).
+pub const WITH_WRITE_LIMITS: u32 = 8;
+/// The format from which nodes grant large windows for snapshots.
+pub const WITH_SNAPSHOT_WINDOWS: u32 = 8;
 /// The format from which nodes check each other's receivers of triggers, and the record of a
 /// trigger has its losses and its order.
 pub const WITH_TRIGGER_LOSSES: u32 = 8;

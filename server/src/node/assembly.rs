@@ -381,6 +381,8 @@ fn service_context(
         config,
         AdmissionContext {
             own,
+            engine: resources.engine.clone(),
+            catalog: catalog.clone(),
             state: state.clone(),
             replicas: replicas.clone(),
             disk_space: disk_space.clone(),

@@ -9,6 +9,7 @@
 //! sync_delay_ms = 80                # each sync of the log takes this much longer
 //! read_delay_ms = 5                 # the first read of each key takes this much longer
 //! page_delay_ms = 5                 # each page of a query or scan takes this much longer
+//! write_limit = 50000               # the engine's merges lag, and it asks for so many bytes a second
 //! disk_full = true                  # the log cannot create files, and the disk reports no free space
 //! wall_clock_offset_ms = -7200000   # the wall clock is two hours behind
 //! stopped_task = "index"            # background tasks of this name or kind hang, without an error
@@ -58,6 +59,7 @@ struct FaultSettings {
     sync_delay_ms: u64,
     read_delay_ms: u64,
     page_delay_ms: u64,
+    write_limit: Option<u64>,
     disk_full: bool,
     wall_clock_offset_ms: i64,
     stopped_task: Option<String>,

@@ -63,6 +63,10 @@ impl Engine for SlowReads {
         self.engine.snapshot()
     }
 
+    fn write_limit(&self) -> Option<u64> {
+        self.faults.now().write_limit.or_else(|| self.engine.write_limit())
+    }
+
     delegate! {
         name() -> &'static str;
         write(batch: &Batch) -> Result<()>;

@@ -94,6 +94,7 @@ pub struct Metrics {
     #[cfg_attr(not(feature = "otlp"), expect(dead_code, reason = "nothing is traced"))]
     pub(crate) spans: [Counter; 2],
     throttled: Counter,
+    writes_delayed: Counter,
     forwarded: Counter,
     forwarded_by_grpc: Counter,
     http_fallbacks: Counter,
@@ -191,6 +192,7 @@ impl Metrics {
         Self {
             requests: requests::Requests::new(t.0),
             throttled: t.counter("throttled", "Requests refused because of overload or a lack of space"),
+            writes_delayed: t.counter("writes_delayed", "Writes that their leader has delayed, because the merges of a replica lag"),
             forwarded: t.counter("forwarded", "Requests forwarded to another node"),
             forwarded_by_grpc: t.counter("forwarded_by_grpc", "Requests forwarded to another node by gRPC, which is slower than the usual connection"),
             http_fallbacks: t.counter("http_fallbacks", "Requests of DynamoDB's API that missed the fast path"),

@@ -41,6 +41,12 @@ impl Metrics {
         self.throttled.inc();
     }
 
+    /// Counts a write that waits because merges lag.
+    #[doc(hidden)]
+    pub fn write_delayed(&self) {
+        self.writes_delayed.inc();
+    }
+
     /// Counts a request that was forwarded to another node.
     pub fn forwarded(&self) {
         self.forwarded.inc();

@@ -84,6 +84,7 @@ fn results_are_classified_by_cause() {
 fn each_function_has_its_metric() {
     let metrics = new();
     metrics.throttled();
+    metrics.write_delayed();
     (0..2).for_each(|_| metrics.forwarded());
     (0..4).for_each(|_| metrics.connection_opened());
     metrics.connection_closed();
@@ -126,6 +127,7 @@ fn each_function_has_its_metric() {
     let text = metrics.encode();
     for (series, expected) in [
         ("throttled_total", "1"),
+        ("writes_delayed_total", "1"),
         ("forwarded_total", "2"),
         ("connections", "3"),
         ("ready", "1"),

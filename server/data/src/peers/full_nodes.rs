@@ -21,8 +21,8 @@ use tokio::time::Instant;
 
 use stator_replicas::disk_space::Full;
 
-/// How long a report of a full disk or log stays valid. A node repeats its report with every ping.
-const REPORT_LIFETIME: Duration = Duration::from_secs(3);
+/// How long a node's report about itself stays valid. It repeats the report with every ping.
+pub(super) const REPORT_LIFETIME: Duration = Duration::from_secs(3);
 
 /// The voters that keep a partition from committing writes.
 #[derive(Debug, PartialEq, Eq)]

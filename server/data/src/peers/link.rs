@@ -205,8 +205,8 @@ pub(crate) fn hello(peers: &Peers) -> wire::PeerFrame {
     }
 }
 
-/// Builds a batch of messages. It also carries this node's wall clock and run, and whether its disk
-/// or log is full.
+/// Builds a batch of messages. It also carries this node's wall clock, run and write limit, and
+/// whether its disk or log is full.
 pub(super) fn batch(messages: Vec<PeerMessage>, peers: &Peers) -> wire::MessageBatch {
     let full = peers.disk_space.full();
     let messages = messages.into_iter().map(|message| wire::GroupMessage {
@@ -225,6 +225,7 @@ pub(super) fn batch(messages: Vec<PeerMessage>, peers: &Peers) -> wire::MessageB
         messages: messages.collect(),
         refuses_entries: full.is_some(),
         log_full: full == Some(Full::Log),
+        write_limit: peers.write_limits.own(),
         wall_ms: peers.clock.machine_ms(),
         run: peers.runs.announced().map(Into::into),
     }

@@ -25,6 +25,7 @@ mod queue;
 mod round_trips;
 pub mod runs;
 pub mod tickets;
+mod write_limits;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -55,6 +56,8 @@ use self::peer::Peer;
 use self::queue::{Pool, Pushed, Queue};
 use self::runs::{Phase, Runs};
 use self::tickets::Tickets;
+pub(crate) use self::write_limits::OwnLimit;
+pub use self::write_limits::WriteLimits;
 use crate::clock::cluster::ClusterClock;
 use crate::metrics::Metrics;
 use crate::runtime::fatal_on_panic;
@@ -114,6 +117,7 @@ pub struct Peers {
     disk_space: Arc<DiskSpace>,
     /// The nodes that have no space for entries.
     pub full: FullNodes,
+    pub write_limits: WriteLimits,
     pub clock: Arc<ClusterClock>,
     metrics: Arc<Metrics>,
     runtime: tokio::runtime::Handle,
@@ -165,6 +169,7 @@ impl Peers {
             snapshots: context.snapshots,
             disk_space: context.disk_space,
             full: FullNodes::default(),
+            write_limits: WriteLimits::default(),
             clock: context.clock,
             metrics: context.metrics,
             runtime: context.runtime,

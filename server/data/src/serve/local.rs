@@ -72,6 +72,13 @@ impl Service {
         if let Err(error) = self.admission.admit_write(replica, &request) {
             return Attempt::Done(Err(error));
         }
+        let pause = match self.admission.pace_write(replica, &request, cx) {
+            Ok(pause) => pause.map(|pause| Box::pin(tokio::time::sleep(pause))),
+            Err(error) => return Attempt::Done(Err(error)),
+        };
+        if let Some(pause) = pause {
+            pause.await;
+        }
         if LoadMeter::selects(cx.arrived_ns) {
             self.replicas.load.sample(group, request.keys().into_iter().map(Key::hash));
         }

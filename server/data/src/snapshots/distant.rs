@@ -13,10 +13,8 @@ use stator_machine::socket::{Dialer, Handshake, Socket};
 use stator_proto::lane::SNAPSHOT_HELLO;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
+use crate::formats::WITH_SNAPSHOT_WINDOWS;
 use crate::peers::grpc::{self, Channel};
-
-/// The format from which nodes grant large windows for snapshots.
-const WITH_SNAPSHOT_WINDOWS: u32 = 8;
 
 /// Connects to the receiver of a snapshot. `round_trip` is zero if the receiver is near.
 pub(super) async fn connect(

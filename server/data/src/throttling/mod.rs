@@ -7,9 +7,11 @@
 //! connections, bytes being received, unread answers ──▶ listener::{connections, budget, answers}
 //! requests in flight and their memory               ──▶ capacity
 //! writes: full disk or log, lagging index           ──▶ writes
+//! writes while merges lag, which may also wait      ──▶ flow
 //! ```
 
 mod capacity;
+mod flow;
 pub mod writes;
 
 use std::sync::Arc;
@@ -22,12 +24,15 @@ use stator_model::{Error, ErrorKind, Result};
 use stator_replicas::Replicas;
 use stator_replicas::disk_space::DiskSpace;
 use stator_replicas::feeds::FeedProgress;
+use stator_storage::engine::Engine;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(crate) use self::capacity::Capacity;
 pub use self::capacity::{AnswerSpace, Permit};
+use self::flow::FlowControl;
 pub use self::writes::LOGS_FULL;
 pub use self::writes::RETRY_AFTER;
+use crate::catalog::state::Catalog;
 use crate::config::NodeConfig;
 use crate::errors::unavailable;
 use crate::metrics::Metrics;
@@ -59,6 +64,8 @@ pub enum Limit {
     HostQueue,
     /// The log cannot keep up, or its disk has stopped answering.
     LogStalled,
+    /// The merges of a replica lag, and earlier writes have used up its rate.
+    MergeLag,
     /// A global index lags too far behind.
     IndexLag,
     /// The disks or logs of this node, or of a majority of the replicas, are nearly full.
@@ -101,6 +108,7 @@ pub enum ReadPool {
 pub struct Admission {
     own: NodeId,
     capacity: Capacity,
+    flow: Arc<FlowControl>,
     /// Limits the concurrent long reads, such as Query and Scan pages, to `query_threads`.
     long_reads: Arc<Semaphore>,
     /// The same limit for the reads of feeds.
@@ -118,6 +126,8 @@ pub struct Admission {
 /// The parts of the node that its limits depend on.
 pub struct AdmissionContext {
     pub own: NodeId,
+    pub engine: Arc<dyn Engine>,
+    pub catalog: Arc<Catalog>,
     pub state: Arc<NodeState>,
     pub replicas: Arc<Replicas>,
     pub disk_space: Arc<DiskSpace>,
@@ -128,10 +138,12 @@ pub struct AdmissionContext {
 
 impl Admission {
     pub fn new(config: &NodeConfig, context: AdmissionContext) -> Self {
-        let AdmissionContext { own, state, replicas, disk_space, feeds, peers, metrics } = context;
+        let AdmissionContext { own, state, replicas, disk_space, feeds, peers, metrics, .. } =
+            context;
         let bytes_max = config.memory_plan().in_flight_requests;
         Self {
             own,
+            flow: FlowControl::new(context.engine, context.catalog, peers.clone()),
             capacity: Capacity::new(config.max_in_flight_requests, bytes_max),
             long_reads: Arc::new(Semaphore::new(config.query_threads)),
             large_answers: Arc::new(Semaphore::new(ANSWERS_PER_THREAD * config.query_threads)),

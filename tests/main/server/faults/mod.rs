@@ -2,6 +2,7 @@
 
 mod catch_up;
 pub(crate) mod disk;
+mod lagging_merges;
 mod own_writes;
 mod rebuild;
 mod stopped_partition;

@@ -1,0 +1,163 @@
+//! Slows writers down while merges lag, so that the engine does not have to stop them (R89).
+//!
+//! Every node may lead partitions that this node stores, so each gets an equal part of the engine's
+//! limit. A leader divides its part equally among the *flows* that are waiting. A flow has the small
+//! writes of one table, or its large ones. So a bulk load delays neither other tables nor single
+//! small items.
+//!
+//! Large writes also keep to the limits of the partition's other voters. Small ones do not, so that
+//! one slow node does not slow down all requests.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_catalog::records::CATALOG_GROUP;
+use stator_model::Result;
+use stator_model::sync::Mutex;
+use stator_replicas::Replica;
+use stator_storage::engine::Engine;
+use stator_storage::pacer::Pacer;
+use stator_storage::partition::PartitionRequest;
+use tokio::time::Instant;
+
+use super::{Admission, Limit};
+use crate::catalog::state::Catalog;
+use crate::context::CallContext;
+use crate::formats::WITH_WRITE_LIMITS;
+use crate::peers::{OwnLimit, Peers};
+
+/// A write that would wait longer is refused.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// A large write holds up its flow for this long at most, because the limit may rise meanwhile.
+const DEBT_MAX: Duration = Duration::from_secs(10);
+/// A leader accepts at least this many bytes per second. An engine with a lower limit is stuck, and
+/// other nodes continue without it.
+const RATE_MIN: u64 = 16 << 10;
+/// A write of one item is small up to this size.
+const SMALL_BYTES_MAX: usize = 4 << 10;
+
+pub(super) struct FlowControl {
+    engine: Arc<dyn Engine>,
+    catalog: Arc<Catalog>,
+    peers: Option<Arc<Peers>>,
+    started: Instant,
+    flows: Mutex<Flows>,
+}
+
+impl FlowControl {
+    pub(super) fn new(
+        engine: Arc<dyn Engine>,
+        catalog: Arc<Catalog>,
+        peers: Option<Arc<Peers>>,
+    ) -> Arc<Self> {
+        let (started, flows) = (Instant::now(), Mutex::default());
+        let control = Arc::new(Self { engine, catalog, peers, started, flows });
+        if let Some(peers) = &control.peers {
+            let _ = peers.write_limits.own.set(Arc::downgrade(&control) as _);
+        }
+        control
+    }
+
+    /// The part of a limit that each node gets.
+    fn part_of(&self, limit: u64) -> u64 {
+        limit / (1 + self.peers.as_ref().map_or(0, |peers| peers.nodes().len() as u64))
+    }
+
+    fn rate(&self, replica: &Replica, is_small: bool) -> Option<u64> {
+        let own = self.engine.write_limit().map(|limit| self.part_of(limit));
+        let peers = self.peers.as_ref().filter(|_| !is_small);
+        let others = peers.and_then(|peers| peers.write_limits.of_voters(replica));
+        Some(own.into_iter().chain(others).min()?.max(RATE_MIN))
+    }
+}
+
+impl OwnLimit for FlowControl {
+    fn for_peers(&self) -> Option<u64> {
+        let limit = self.engine.write_limit().filter(|limit| *limit >= RATE_MIN)?;
+        (self.catalog.written_format() >= WITH_WRITE_LIMITS).then(|| self.part_of(limit))
+    }
+}
+
+impl Admission {
+    /// Returns how long a write must wait before its leader proposes it, if at all.
+    ///
+    /// # Errors
+    /// `ThrottlingException` if that would take too long: nothing was written.
+    pub(crate) fn pace_write(
+        &self,
+        replica: &Replica,
+        request: &PartitionRequest,
+        cx: &CallContext,
+    ) -> Result<Option<Duration>> {
+        let is_small = request.single_write_bytes().is_some_and(|it| it <= SMALL_BYTES_MAX);
+        let Some(rate) = self.flow.rate(replica, is_small) else { return Ok(None) };
+        let spec = &replica.spec;
+        if spec.group == CATALOG_GROUP || !request.writes_items() || !replica.is_led_by(self.own) {
+            return Ok(None);
+        }
+        let write = PacedWrite {
+            flow: (spec.table_id, is_small),
+            bytes: request.estimated_bytes() as u64,
+            pause_max: PAUSE_MAX.min(cx.left(cx.arrived_ns) / 2),
+        };
+        let pause = self.flow.flows.lock().reserve(write, rate, self.flow.started.elapsed());
+        let pause = pause.ok_or_else(|| Limit::MergeLag.refuse(&self.metrics))?;
+        Ok(Some(pause).filter(|it| !it.is_zero()).inspect(|_| self.metrics.write_delayed()))
+    }
+}
+
+/// The id of a table, and whether its writes are small.
+type FlowId = (u32, bool);
+
+#[derive(Clone, Copy)]
+struct PacedWrite {
+    flow: FlowId,
+    bytes: u64,
+    pause_max: Duration,
+}
+
+/// The flows whose next write would have to wait.
+#[derive(Default)]
+struct Flows(BTreeMap<FlowId, Pacer>);
+
+impl Flows {
+    /// Returns the pause of a write. `None` if it is refused, which uses none of the rate.
+    fn reserve(&mut self, write: PacedWrite, rate: u64, now: Duration) -> Option<Duration> {
+        self.0.retain(|_, pacer| !pacer.pause(now).is_zero());
+        let flows = self.0.len() + usize::from(!self.0.contains_key(&write.flow));
+        let pacer = self.0.entry(write.flow).or_default();
+        if pacer.pause(now) > write.pause_max {
+            return None;
+        }
+        let pause = pacer.reserve(write.bytes, rate / flows as u64, now);
+        pacer.limit_pause(DEBT_MAX, now);
+        Some(pause)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn busy_flows_share_the_rate_and_a_light_one_does_not_wait() {
+        let (mut flows, mut accepted) = (Flows::default(), [0, 0]);
+        for ms in 0..60_000 {
+            let mut reserve = |flow, bytes| {
+                let write = PacedWrite { flow, bytes, pause_max: PAUSE_MAX };
+                flows.reserve(write, 1_000_000, Duration::from_millis(ms))
+            };
+            for (table, bytes) in [(0, 10_000), (1, 100_000)] {
+                if let Some(pause) = reserve((table, false), bytes) {
+                    assert!(pause <= PAUSE_MAX);
+                    accepted[table as usize] += bytes;
+                }
+            }
+            if ms % 47 == 0 {
+                assert_eq!(reserve((0, true), 500), Some(Duration::ZERO));
+            }
+        }
+        assert!(accepted.iter().all(|it| (29_000_000..31_500_000).contains(it)), "{accepted:?}");
+    }
+}
