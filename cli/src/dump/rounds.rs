@@ -9,6 +9,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use serde_json::json;
@@ -16,6 +17,7 @@ use stator_client::TableDescription;
 use stator_client::api::WriteRequest;
 use stator_files::{Change as Kind, Record};
 use stator_model::EncodedItem;
+use stator_model::error::ErrorCode;
 use stator_model::key::Key;
 use stator_model::schema::KeySchema;
 use stator_proto::json::item_to_dynamodb_json;
@@ -28,6 +30,9 @@ use crate::key_advice;
 use crate::output::{Failure, note};
 use crate::table::describe;
 
+/// How long a batch is repeated while the database is overloaded, as during a long merge.
+const OVERLOAD_PATIENCE: Duration = Duration::from_secs(300);
+const OVERLOAD_PAUSE: Duration = Duration::from_millis(250);
 /// The maximum number of items in one batch.
 const BATCH: usize = stator_model::limits::BATCH_WRITE_REQUESTS_MAX;
 /// Batches that are in flight at once.
@@ -220,14 +225,27 @@ impl<'a> Rounds<'a> {
 
     /// Sends a batch. Returns the reason if the database finds it invalid.
     async fn send(&self, batch: &[Pending]) -> Result<Option<Refusal>, Failure> {
-        let requests: Vec<_> = batch.iter().map(|pending| pending.request.clone()).collect();
-        match self.connection.client.write_all(&self.table.table_name, requests).await {
-            Ok(left) if left.is_empty() => Ok(None),
-            Ok(_) => Err(Failure::refused("the database accepts no more writes at the moment")),
-            Err(error) if error.is_validation() => {
-                Ok(Some(Refusal::Other(error.message().to_owned())))
+        let mut requests: Vec<_> = batch.iter().map(|pending| pending.request.clone()).collect();
+        let begun = tokio::time::Instant::now();
+        loop {
+            let written =
+                self.connection.client.write_all(&self.table.table_name, requests.clone());
+            let (written, may_retry) = (written.await, begun.elapsed() < OVERLOAD_PATIENCE);
+            match written {
+                Ok(left) if left.is_empty() => return Ok(None),
+                Ok(left) if may_retry => requests = left,
+                Ok(_) => {
+                    return Err(Failure::refused(
+                        "the database accepts no more writes at the moment",
+                    ));
+                }
+                Err(error) if may_retry && error.code() == Some(ErrorCode::Overloaded) => {}
+                Err(error) if error.is_validation() => {
+                    return Ok(Some(Refusal::Other(error.message().to_owned())));
+                }
+                Err(error) => return Err(self.connection.failure(error)),
             }
-            Err(error) => Err(self.connection.failure(error)),
+            tokio::time::sleep(OVERLOAD_PAUSE).await;
         }
     }
 }

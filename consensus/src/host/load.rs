@@ -3,8 +3,8 @@
 //!
 //! | load | followers learn of a commit | followers apply it |
 //! |---|---|---|
-//! | quiet | at once | at once |
-//! | steady | with the next entry or tick | at once |
+//! | quiet | at once | as they learn of it |
+//! | steady | with the next entry or tick | as they learn of it |
 //! | busy | with the next entry or heartbeat | in batches, for all groups of the host |
 //!
 //! A message for each commit would double the messages and the wake-ups of a write.

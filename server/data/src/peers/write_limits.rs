@@ -7,12 +7,13 @@ use std::sync::{OnceLock, Weak};
 
 use stator_consensus::NodeId;
 use stator_model::sync::Mutex;
+use stator_proto::peer::v1::{MessageBatch, MessageClass};
 use stator_replicas::Replica;
 use tokio::time::Instant;
 
 use super::full_nodes::REPORT_LIFETIME;
 
-/// Returns the bytes per second that each other node may write to this one.
+/// Returns the bytes per second that each writing node may write to this one.
 pub(crate) trait OwnLimit: Send + Sync {
     fn for_peers(&self) -> Option<u64>;
 }
@@ -24,6 +25,8 @@ pub struct WriteLimits {
     reports: Mutex<BTreeMap<NodeId, (Instant, u64)>>,
     /// Whether there are any reports. Every write checks this, and usually there are none.
     any: AtomicBool,
+    /// When each node last sent entries, while this node had a limit.
+    writers: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 impl WriteLimits {
@@ -31,8 +34,21 @@ impl WriteLimits {
         self.own.get()?.upgrade()?.for_peers()
     }
 
-    /// Records the limit of a node, in bytes per second, or that it has none.
-    pub fn update(&self, node: NodeId, limit: Option<u64>) {
+    /// The number of other nodes that share this node's limit.
+    pub(crate) fn writer_count(&self) -> u64 {
+        let mut writers = self.writers.lock();
+        writers.retain(|_, at| at.elapsed() < REPORT_LIFETIME);
+        writers.len() as u64
+    }
+
+    /// Records the limit in a node's batch, and whether that node writes to this one.
+    pub fn update(&self, node: NodeId, batch: &MessageBatch) {
+        let has_entries =
+            batch.messages.iter().any(|it| it.message_class() == MessageClass::Entries);
+        if has_entries && self.own().is_some() {
+            self.writers.lock().insert(node, Instant::now());
+        }
+        let limit = batch.write_limit;
         if limit.is_none() && !self.any.load(Ordering::Relaxed) {
             return;
         }

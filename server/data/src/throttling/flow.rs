@@ -1,6 +1,6 @@
 //! Slows writers down while merges lag, so that the engine does not have to stop them (R89).
 //!
-//! Every node may lead partitions that this node stores, so each gets an equal part of the engine's
+//! This node, and each that sends entries to it, gets an equal part of the engine's
 //! limit. A leader divides its part equally among the *flows* that are waiting. A flow has the small
 //! writes of one table, or its large ones. So a bulk load delays neither other tables nor single
 //! small items.
@@ -14,11 +14,13 @@ use std::time::Duration;
 
 use stator_catalog::records::CATALOG_GROUP;
 use stator_model::Result;
+use stator_model::error::Retry;
 use stator_model::sync::Mutex;
 use stator_replicas::Replica;
 use stator_storage::engine::Engine;
 use stator_storage::pacer::Pacer;
 use stator_storage::partition::PartitionRequest;
+use stator_storage::partition::transactions::Step;
 use tokio::time::Instant;
 
 use super::{Admission, Limit};
@@ -34,7 +36,7 @@ const DEBT_MAX: Duration = Duration::from_secs(10);
 /// A leader accepts at least this many bytes per second. An engine with a lower limit is stuck, and
 /// other nodes continue without it.
 const RATE_MIN: u64 = 16 << 10;
-/// A write of one item is small up to this size.
+/// A single write or a step of a transaction is small up to this size.
 const SMALL_BYTES_MAX: usize = 4 << 10;
 
 pub(super) struct FlowControl {
@@ -61,7 +63,7 @@ impl FlowControl {
 
     /// The part of a limit that each node gets.
     fn part_of(&self, limit: u64) -> u64 {
-        limit / (1 + self.peers.as_ref().map_or(0, |peers| peers.nodes().len() as u64))
+        limit / (1 + self.peers.as_ref().map_or(0, |peers| peers.write_limits.writer_count()))
     }
 
     fn rate(&self, replica: &Replica, is_small: bool) -> Option<u64> {
@@ -90,7 +92,7 @@ impl Admission {
         request: &PartitionRequest,
         cx: &CallContext,
     ) -> Result<Option<Duration>> {
-        let is_small = request.single_write_bytes().is_some_and(|it| it <= SMALL_BYTES_MAX);
+        let is_small = is_small(request);
         let Some(rate) = self.flow.rate(replica, is_small) else { return Ok(None) };
         let spec = &replica.spec;
         if spec.group == CATALOG_GROUP || !request.writes_items() || !replica.is_led_by(self.own) {
@@ -101,9 +103,39 @@ impl Admission {
             bytes: request.estimated_bytes() as u64,
             pause_max: PAUSE_MAX.min(cx.left(cx.arrived_ns) / 2),
         };
-        let pause = self.flow.flows.lock().reserve(write, rate, self.flow.started.elapsed());
-        let pause = pause.ok_or_else(|| Limit::MergeLag.refuse(&self.metrics))?;
-        Ok(Some(pause).filter(|it| !it.is_zero()).inspect(|_| self.metrics.write_delayed()))
+        match self.flow.flows.lock().reserve(write, rate, self.flow.started.elapsed()) {
+            // Other requests wait for the locks of such a commit.
+            _ if holds_locks(request) => Ok(None),
+            Ok(Duration::ZERO) => Ok(None),
+            Ok(pause) => {
+                self.metrics.write_delayed();
+                Ok(Some(pause))
+            }
+            Err(excess) => {
+                Err(Limit::MergeLag.refuse(&self.metrics).with_retry(Retry::After(excess)))
+            }
+        }
+    }
+}
+
+fn is_small(request: &PartitionRequest) -> bool {
+    match request {
+        PartitionRequest::Write(_) | PartitionRequest::Transaction(_) => {
+            request.estimated_bytes() <= SMALL_BYTES_MAX
+        }
+        PartitionRequest::Metered(request) => is_small(request),
+        _ => false,
+    }
+}
+
+/// Whether the request commits a transaction that has locked items in other partitions.
+fn holds_locks(request: &PartitionRequest) -> bool {
+    match request {
+        PartitionRequest::Transaction(step) => {
+            matches!(&**step, Step::Commit(commit) if !commit.places.is_empty())
+        }
+        PartitionRequest::Metered(request) => holds_locks(request),
+        _ => false,
     }
 }
 
@@ -122,17 +154,22 @@ struct PacedWrite {
 struct Flows(BTreeMap<FlowId, Pacer>);
 
 impl Flows {
-    /// Returns the pause of a write. `None` if it is refused, which uses none of the rate.
-    fn reserve(&mut self, write: PacedWrite, rate: u64, now: Duration) -> Option<Duration> {
+    /// Returns the pause of a write, or by how much it is too long. A refusal uses none of the rate.
+    fn reserve(
+        &mut self,
+        write: PacedWrite,
+        rate: u64,
+        now: Duration,
+    ) -> Result<Duration, Duration> {
         self.0.retain(|_, pacer| !pacer.pause(now).is_zero());
         let flows = self.0.len() + usize::from(!self.0.contains_key(&write.flow));
         let pacer = self.0.entry(write.flow).or_default();
         if pacer.pause(now) > write.pause_max {
-            return None;
+            return Err(pacer.pause(now) - write.pause_max);
         }
         let pause = pacer.reserve(write.bytes, rate / flows as u64, now);
         pacer.limit_pause(DEBT_MAX, now);
-        Some(pause)
+        Ok(pause)
     }
 }
 
@@ -149,13 +186,13 @@ mod tests {
                 flows.reserve(write, 1_000_000, Duration::from_millis(ms))
             };
             for (table, bytes) in [(0, 10_000), (1, 100_000)] {
-                if let Some(pause) = reserve((table, false), bytes) {
+                if let Ok(pause) = reserve((table, false), bytes) {
                     assert!(pause <= PAUSE_MAX);
                     accepted[table as usize] += bytes;
                 }
             }
             if ms % 47 == 0 {
-                assert_eq!(reserve((0, true), 500), Some(Duration::ZERO));
+                assert_eq!(reserve((0, true), 500), Ok(Duration::ZERO));
             }
         }
         assert!(accepted.iter().all(|it| (29_000_000..31_500_000).contains(it)), "{accepted:?}");

@@ -72,7 +72,7 @@ impl MessageReceiver {
         }
         node.router.liveness.record_contact(*from, now_ns);
         peers.full.update(*from, full(&batch));
-        peers.write_limits.update(*from, batch.write_limit);
+        peers.write_limits.update(*from, &batch);
         for message in batch.messages {
             take(node, *from, message);
         }

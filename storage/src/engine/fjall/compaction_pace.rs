@@ -60,6 +60,8 @@ pub(super) struct MergePace {
     writes: Mutex<WriteRate>,
     /// The number of callers that wait for the running merges.
     waiting: AtomicU32,
+    /// The merges that are before or after the rewriting of their items.
+    installing: AtomicU32,
     paused_ns: AtomicU64,
 }
 
@@ -71,6 +73,7 @@ impl MergePace {
             is_disk_short: AtomicBool::new(false),
             writes: Mutex::new(WriteRate::new(now())),
             waiting: AtomicU32::new(0),
+            installing: AtomicU32::new(0),
             paused_ns: AtomicU64::new(0),
         })
     }
@@ -92,9 +95,16 @@ impl MergePace {
         oldest_snapshot: u64,
     ) -> lsm_tree::Result<()> {
         CURRENT.set(Some(self.clone()));
+        self.installing.fetch_add(1, Ordering::Relaxed);
         let merged = self.keyspace.tree.compact(strategy, oldest_snapshot);
+        self.installing.fetch_sub(1, Ordering::Relaxed);
         CURRENT.set(None);
         merged
+    }
+
+    /// Whether a merge may be syncing under the lock of the tree, for which a commit would wait.
+    pub(super) fn is_installing(&self) -> bool {
+        self.installing.load(Ordering::Relaxed) > 0
     }
 
     /// Lets the merges run at full speed while `wait` runs.
@@ -143,7 +153,7 @@ impl Factory for PausingFilters {
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
         Box::new(PausingFilter {
-            pace: CURRENT.take(),
+            pace: CURRENT.take().inspect(|it| _ = it.installing.fetch_sub(1, Ordering::Relaxed)),
             rate: None,
             begun: now(),
             pacer: Pacer::default(),
@@ -160,6 +170,14 @@ struct PausingFilter {
     pacer: Pacer,
     /// The size of the current piece.
     bytes: u64,
+}
+
+impl Drop for PausingFilter {
+    fn drop(&mut self) {
+        if let Some(pace) = &self.pace {
+            pace.installing.fetch_add(1, Ordering::Relaxed);
+        }
+    }
 }
 
 impl CompactionFilter for PausingFilter {

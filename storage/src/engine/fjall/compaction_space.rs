@@ -8,12 +8,10 @@
 use std::fs;
 use std::path::Path;
 
-use fjall::AbstractTree;
-
 use super::OpenDatabase;
 use super::compaction_plan::{FILES_DUE, FILES_MAX};
 use super::early_sync::NewFiles;
-use super::levels::{Level, levels};
+use super::levels::Level;
 
 /// fjall merges a level into the next one when it is larger than this, or than ten times the level
 /// above it.
@@ -37,10 +35,9 @@ impl OpenDatabase {
     /// Estimates the additional disk space that merges may need before they free any. Subtracts the
     /// bytes that running merges have already written.
     pub(super) fn bytes_to_merge(&self) -> u64 {
-        let version = self.keyspace.tree.current_version();
-        let all = parallel_merges(self.db.write_buffer_size(), &levels(&self.keyspace));
-        let merged = version.iter_levels().skip(1).flat_map(|level| level.iter());
-        let newest = merged.flat_map(|run| run.iter()).map(|table| table.id()).max();
+        let sources = self.view().sources;
+        let all = parallel_merges(self.db.write_buffer_size(), &sources.levels);
+        let newest = sources.runs.iter().skip(sources.first_runs).flatten().map(|it| it.id()).max();
         all.saturating_sub(self.bytes_after(newest.unwrap_or_default()))
     }
 
@@ -50,7 +47,8 @@ impl OpenDatabase {
         if !self.merger.is_merging() {
             return 0;
         }
-        let (dir, new) = (self.tables_dir(), NewFiles::of(&self.keyspace));
+        let new = NewFiles::besides(&self.keyspace, self.view().sources.files());
+        let dir = self.tables_dir();
         let paths = new.ids.range(newest + 1..).map(|id| dir.join(id.to_string()));
         paths.filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum()
     }
@@ -94,6 +92,7 @@ mod tests {
     use std::thread::sleep;
     use std::time::Duration;
 
+    use fjall::AbstractTree;
     use tempfile::TempDir;
 
     use super::*;
@@ -161,6 +160,7 @@ mod tests {
                 let key = [&n.to_be_bytes()[..], &[round % 4]].concat();
                 open.keyspace.insert(key, vec![round; 4_000]).expect("written");
             }
+            open.renew_view(&open.commits.lock());
             let limit = bytes() + open.bytes_to_merge() + open.db.write_buffer_size();
             open.keyspace.rotate_memtable_and_wait().expect("flushed");
             open.merger.note_rotation();

@@ -229,7 +229,9 @@ impl OpenDatabase {
     /// Whether a small commit would probably not wait. This takes none of fjall's locks, because
     /// its threads sync files while they hold them.
     pub(super) fn has_room(&self) -> bool {
-        self.had_room.load(Ordering::Relaxed) && self.commits.try_lock().is_some()
+        self.had_room.load(Ordering::Relaxed)
+            && !self.merger.pace().is_installing()
+            && self.commits.try_lock().is_some()
     }
 
     /// Starts a new memtable and flushes the old one.

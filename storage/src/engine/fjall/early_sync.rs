@@ -13,7 +13,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use fjall::{AbstractTree, Keyspace};
-use lsm_tree::SequenceNumberCounter;
+use lsm_tree::{SequenceNumberCounter, Table};
 
 use super::hidden::file_ids;
 
@@ -37,9 +37,14 @@ pub(super) struct NewFiles {
 
 impl NewFiles {
     pub(super) fn of(keyspace: &Keyspace) -> Self {
-        let (next_id, version) = (file_ids(keyspace).get(), keyspace.tree.current_version());
+        Self::besides(keyspace, keyspace.tree.current_version().iter_tables())
+    }
+
+    /// Like [`Self::of`], with the files of a view.
+    pub(super) fn besides<'a>(keyspace: &Keyspace, files: impl Iterator<Item = &'a Table>) -> Self {
+        let next_id = file_ids(keyspace).get();
         let mut ids: BTreeSet<u64> = (next_id.saturating_sub(RECENT_IDS)..next_id).collect();
-        for table in version.iter_tables() {
+        for table in files {
             ids.remove(&table.id());
         }
         Self { ids, next_id }

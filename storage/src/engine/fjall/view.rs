@@ -23,6 +23,7 @@ use stator_model::sync::{Mutex, RwLock};
 
 use super::faults::read_fault;
 use super::hidden::visible_seqno;
+use super::levels::{Level, levels};
 use crate::engine::Bounds;
 use crate::error::Result;
 
@@ -43,6 +44,7 @@ pub(super) struct Sources {
     pub(super) memtables: Vec<Arc<Memtable>>,
     /// The runs, newest first. The files of a run are sorted, and do not overlap.
     pub(super) runs: Vec<Vec<Table>>,
+    pub(super) levels: Vec<Level>,
     /// The number of runs in the first level.
     pub(super) first_runs: usize,
     /// Reads all sources if `memtables` is incomplete. fjall hides sealed memtables, so only those
@@ -51,7 +53,8 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    fn of(tree: &AnyTree, known: &[Arc<Memtable>]) -> Self {
+    fn of(keyspace: &Keyspace, known: &[Arc<Memtable>]) -> Self {
+        let tree = &keyspace.tree;
         loop {
             let (active, version) = (tree.active_memtable(), tree.current_version());
             let sealed_count = tree.sealed_memtable_count();
@@ -64,6 +67,7 @@ impl Sources {
                 version: version.id(),
                 memtables,
                 runs: runs.map(|run| run.to_vec()).collect(),
+                levels: levels(keyspace),
                 first_runs: version.l0().run_count(),
                 fallback,
             };
@@ -138,7 +142,7 @@ pub(super) struct Views {
 
 impl Views {
     pub(super) fn new(db: &Database, keyspace: &Keyspace) -> Self {
-        let sources = Arc::new(Sources::of(&keyspace.tree, &[]));
+        let sources = Arc::new(Sources::of(keyspace, &[]));
         let current = RwLock::new(View { sources, seqno: visible_seqno(db) });
         Self { current, earlier: Mutex::default(), sealed: Mutex::default() }
     }
@@ -161,7 +165,7 @@ impl Views {
     ) -> Arc<Sources> {
         let mut sources = self.current().sources;
         if !sources.is_current(&keyspace.tree) {
-            let new = Arc::new(Sources::of(&keyspace.tree, &sources.memtables));
+            let new = Arc::new(Sources::of(keyspace, &sources.memtables));
             if !Arc::ptr_eq(new.active(), sources.active()) {
                 self.sealed.lock().push(sources.active().clone());
             }

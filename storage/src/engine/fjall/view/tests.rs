@@ -80,7 +80,7 @@ fn no_read_waits_for_the_lock_of_the_tree() {
         scope.spawn(|| {
             assert_has(&engine, &[(1, 1), (2, 2)]);
             assert_has(&*engine.snapshot().unwrap(), &[(1, 1), (2, 2)]);
-            done.send((engine.size(), engine.write_limit())).unwrap();
+            done.send((engine.size(), engine.write_limit(), engine.bytes_to_merge())).unwrap();
         });
         has_read.recv_timeout(PATIENCE).expect("a read waits");
     });
