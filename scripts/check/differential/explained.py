@@ -28,7 +28,8 @@ FAULTS = "|".join([
     "Empty attribute name", "redundant parentheses", "part of the key", "Return ?[vV]alues", "ConditionalOperator", "maximum allowed size",
     "has the same", "value type", "argument", "not found", "document path provided", "incorrect data type", "size limit", "mandatory equality",
     "Key value must", "assignment value", "using IS", "indexable operation", "schema type", "TotalSegments parameter", "lower bound is greater",
-    "refers to an attribute", "specified index", "Consistent reads", "attribute type name", "Segment parameter",
+    "refers to an attribute", "specified index", "Consistent reads", "attribute type name", "Segment parameter", "must specify the primary key",
+    "Path component cannot be",
 ])
 
 # Answers with the same items.
@@ -87,6 +88,7 @@ RULES = [
     ("dynoxide", "", r"400 .*\n400 .*(Expected attribute name|Expected value reference|Unexpected token in ProjectionExpression).*", "Dynoxide names another token in some syntax errors"),
     ("dynoxide", "", r"(400 .*Two document paths overlap).*\n\1.*", "no document says which of the two paths comes first"),
     ("dynoxide", "", r"400 (.*null AttributeValue.*|SerializationException: .*)\n400 .*Supplied AttributeValue is empty.*", "Dynoxide takes any value without a type as an empty one"),
+    ("dynoxide", "BatchExecuteStatement", r"200 .*null AttributeValue.*\n400 .*Supplied AttributeValue is empty.*", "Stator refuses only the statement with a null parameter, and Dynoxide the whole batch"),
     ("dynoxide", "", r"400 .*(may not be empty|should not be empty|contains duplicates).*\n(200 .*|400 Cond.*)", "Dynoxide does not look into lists and maps for invalid sets"),
     ("dynoxide", "Statement", r"400 .*(Statement wasn't well formed|Duplicate identifiers).*\n.*|400 .*\n400 .*Statement wasn't well formed.*", "Dynoxide has other texts for malformed statements, and accepts some"),
     ("dynoxide", "Statement", r"(400 .*Unexpected path component at ).*\n\1.*", "Dynoxide names another token in some syntax errors"),
