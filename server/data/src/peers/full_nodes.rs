@@ -37,7 +37,7 @@ pub(crate) struct BlockedQuorum {
 pub struct FullNodes {
     /// The last report of each node, and when it arrived.
     reports: Mutex<BTreeMap<NodeId, (Instant, Full)>>,
-    /// Whether there are any reports. Every write checks this, and usually there are none.
+    /// False while `reports` is empty, so that writes can skip its lock.
     any: AtomicBool,
 }
 

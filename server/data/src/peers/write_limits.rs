@@ -23,7 +23,7 @@ pub struct WriteLimits {
     pub(crate) own: OnceLock<Weak<dyn OwnLimit>>,
     /// The last limit of each node, and when it arrived.
     reports: Mutex<BTreeMap<NodeId, (Instant, u64)>>,
-    /// Whether there are any reports. Every write checks this, and usually there are none.
+    /// False while `reports` is empty, so that writes can skip its lock.
     any: AtomicBool,
     /// When each node last sent entries, while this node had a limit.
     writers: Mutex<BTreeMap<NodeId, Instant>>,

@@ -60,7 +60,7 @@ pub(super) struct MergePace {
     writes: Mutex<WriteRate>,
     /// The number of callers that wait for the running merges.
     waiting: AtomicU32,
-    /// The merges that are before or after the rewriting of their items.
+    /// The number of running merges that are choosing files or installing their result.
     installing: AtomicU32,
     paused_ns: AtomicU64,
 }
