@@ -75,11 +75,10 @@ pub(crate) async fn a_global_index_finds_items_by_other_keys(deployment: Deploym
     wait_for_songs(&client, &table, "Road", &["Echo", "Dynamite"]).await;
     wait_for_songs(&client, &table, "Sky", &["Cliff", "Beep"]).await;
     // Read the index in pages, although some keys are equal, and then all entries across
-    // partitions.
+    // partitions. The reads are strong, because the next replica may lag more than the last one.
     put(&client, &table, "Fire", Some("Road"), 1987).await;
-    wait_for_songs(&client, &table, "Road", &["Echo", "Fire", "Dynamite"]).await;
     let query = || {
-        let query = client.query().table_name(&table).index_name("by-label").consistent_read(false);
+        let query = client.query().table_name(&table).index_name("by-label").consistent_read(true);
         query.key_condition_expression("label = :l").expression_attribute_values(":l", "Road")
     };
     for forward in [true, false] {
@@ -91,7 +90,7 @@ pub(crate) async fn a_global_index_finds_items_by_other_keys(deployment: Deploym
         assert_eq!(names(&items), ["Echo", "Fire", "Dynamite"]);
     }
     for size in [1, 2, 100] {
-        let scan = client.scan().table_name(&table).index_name("by-label").consistent_read(false);
+        let scan = client.scan().table_name(&table).index_name("by-label").consistent_read(true);
         let pages = scan.into_paginator().page_size(size).items().send();
         let items: Vec<Item> = pages.try_collect().await.expect("read");
         let found: BTreeSet<_> = names(&items).into_iter().collect();
@@ -176,20 +175,13 @@ pub(crate) async fn the_keys_of_an_index_may_have_several_attributes(deployment:
     put("Echo", "Bern", "Gasse", None).await;
     put("Fire", "Bern", "Gasse", Some(-3)).await;
     let query = |sort: &str| {
-        let query = client.query().table_name(&table).index_name("by-place").consistent_read(false);
+        let query = client.query().table_name(&table).index_name("by-place").consistent_read(true);
         query
             .key_condition_expression(format!("country = :c AND city = :t{sort}"))
             .expression_attribute_values(":c", "CH")
             .expression_attribute_values(":t", "Bern")
     };
-    let wait = Wait::start();
-    let found = loop {
-        let found = query("").send().await.expect("read").items;
-        if found.len() == 4 {
-            break found;
-        }
-        wait.again(format!("the index has {:?}", names(&found))).await;
-    };
+    let found = query("").send().await.expect("read").items;
     assert_eq!(names(&found), ["Cliff", "Fire", "Beep", "Anvil"]);
     let near = query(" AND street = :s AND house > :h").expression_attribute_values(":s", "Gasse");
     let near = near.expression_attribute_values(":h", 0);
