@@ -129,15 +129,21 @@ fn assert_accepts_writes(cluster: &Cluster) {
     assert!(eventually(|| by_label(database).len() == stored + 1));
 }
 
-fn assert_rebuilds_index(database: &Database) {
-    let before = by_label(database);
+fn assert_rebuilds_index(cluster: &Cluster) {
+    // A read can reach a replica that still lacks the item of `assert_accepts_writes`.
+    let (database, mut before) = (&cluster.database, BTreeSet::new());
+    let stored = stored_items(cluster, "by-label.json").len();
+    assert!(eventually(|| {
+        before = by_label(database);
+        before.len() == stored + 1
+    }));
     tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
         let client = connect_patiently(database.endpoints());
         let rebuild = client.update_table().table_name("music").rebuild_global_index("by-label");
         rebuild.send().await.expect("rebuild started");
         client.wait_until_indexed("music", "by-label").await.expect("rebuild finished");
     });
-    assert_eq!(by_label(database), before);
+    assert!(eventually(|| by_label(database) == before), "{:?}", by_label(database));
 }
 
 /// Sends an unsigned request of DynamoDB's API to the first node.
@@ -217,7 +223,7 @@ fn check_cluster(release: &str, archive: &str) {
     assert_accepts_writes(&cluster);
     // This takes longer than all other checks together, so one archive of a release stands for all.
     if release == V0_1_0 || archive == "changed-members-fjall" {
-        assert_rebuilds_index(&cluster.database);
+        assert_rebuilds_index(&cluster);
     }
     cluster.end();
 }
