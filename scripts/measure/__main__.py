@@ -16,7 +16,7 @@ from typing import Any
 
 from . import emulators, etcd, page, postgres, table
 from .experiment import Report
-from .lab import ETCD, NEW, OLD, POSTGRES, Lab
+from .lab import ETCD, NEW, OLD, PACKAGED, POSTGRES, Lab
 from .processes import ROOT, run
 from .rows import EXPERIMENTS, GROUPS, ROWS, shop, vectors
 
@@ -67,6 +67,7 @@ def parse_options() -> argparse.Namespace:
     add("rows", nargs="*", metavar="ROW", help="run these rows, or groups of rows")
     add("--program", type=executable, default=built, help="use this build [env: STATOR]")
     add("--old", type=executable, help=f"compare with this build [default: {RELEASE_PROGRAM}]")
+    add("--packaged", type=executable, help="shop: also measure this build for the packages")
     add("--quick", action="store_true", help="try the rows: few records, one round of one second")
     add("--short", action="store_true", help="run two rounds with turns of two seconds")
     add("--debug", action="store_true", help="build without optimizations, to try the rows")
@@ -114,10 +115,13 @@ def create_lab(options: argparse.Namespace) -> Lab:
         )
     elif "transact" not in run([old, "--help"]):
         missing[shop.OLD_TRANSACTIONS] = "the old build has no transactions: pass a later one"
+    if not options.packaged:
+        missing[PACKAGED] = "the packages' build is not given: pass --packaged PROGRAM"
     if options.quick:
         missing[shop.SORTED_FILES] = "--quick loads too few items to get sorted files"
     program = options.program or build(options.debug)
-    return Lab(program, old, options.quick, options.debug, options.workloads.split(","), missing)
+    workloads = options.workloads.split(",")
+    return Lab(program, old, options.quick, options.debug, workloads, missing, options.packaged)
 
 
 def chosen_settings(options: argparse.Namespace) -> dict[str, Any]:
@@ -130,6 +134,7 @@ def describe(lab: Lab) -> str:
     versions = {
         NEW: lambda: run([lab.program, "--version"]).strip(),
         OLD: lambda: "old: " + run([lab.old, "--version"]).strip(),
+        PACKAGED: lambda: "packaged: " + run([str(lab.packaged), "--version"]).strip(),
         ETCD: etcd.version,
         POSTGRES: postgres.version,
     }

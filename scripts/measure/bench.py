@@ -14,7 +14,7 @@ from .processes import Command, Failure, run
 VALUE_BYTES = 400
 # Keys of `Sample.others`.
 P999, BENCH_CPU, SWITCHES = "p99.9 ms", "callers' CPU µs", "context switches"
-LONGEST = "longest ms"
+LONGEST, BUSIEST_CPU = "longest ms", "busiest server's CPU µs"
 WRITTEN = "written bytes ({})"
 
 
@@ -130,7 +130,9 @@ def _other_measures(result: dict[str, Any]) -> dict[str, float]:
     keys = {P999: "p999_ms", BENCH_CPU: "bench_cpu_us_per_op", SWITCHES: "pids_switches_per_op"}
     keys[LONGEST] = "max_ms"
     measures = {title: result[key] for title, key in keys.items() if result.get(key) is not None}
-    servers = len(result.get("each_pid_cpu_us_per_op", {})) or 1
+    if each_cpu_us := result.get("each_pid_cpu_us_per_op", {}):
+        measures[BUSIEST_CPU] = max(it or 0 for it in each_cpu_us.values())
+    servers = len(each_cpu_us) or 1
     for part, written in (result.get("written_bytes_per_byte") or {}).items():
         if written is not None:
             measures[WRITTEN.format(part)] = written / servers

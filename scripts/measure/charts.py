@@ -36,10 +36,18 @@ def by_quantile(title: str, lines: Lines) -> str:
     return _line_chart(title, "share of operations that are at least as fast", nines, 1, ticks)
 
 
-def by_rate(title: str, lines: Lines, limit_ms: float) -> str:
+def by_rate(
+    title: str,
+    lines: Lines,
+    limit_ms: float,
+    dashed: Lines | None = None,
+    notes: Sequence[str] = (),
+) -> str:
+    """Draws latencies. `dashed` has a second line for each contender, and `notes` go below."""
     step = math.ceil(float(f"{_x_max(lines) / 6:.1g}"))
     ticks = [f"{it * step:,}" for it in range(math.ceil(_x_max(lines) / step) + 1)]
-    return _line_chart(title, "operations due a second", lines, step, ticks, limit_ms)
+    x_name = "operations due a second"
+    return _line_chart(title, x_name, lines, step, ticks, limit_ms, dashed=dashed, notes=notes)
 
 
 def by_recall(title: str, lines: Lines) -> str:
@@ -62,9 +70,12 @@ def _line_chart(
     ticks: list[str],
     limit_ms: float = 0,
     unit: str = "ms",
+    dashed: Lines | None = None,
+    notes: Sequence[str] = (),
 ) -> str:
     """Draws a line chart. `ticks` are the labels of the x axis, from 0 and `step` apart."""
-    values = [limit_ms, *(ms for points in lines.values() for _, ms in points)]
+    all_lines = [*lines.values(), *(dashed or {}).values()]
+    values = [limit_ms, *(ms for points in all_lines for _, ms in points)]
     powers = [math.floor(math.log10(it)) for it in values if it > 0] or [0]
     low, high = min(powers), max(powers) + 1
 
@@ -73,6 +84,9 @@ def _line_chart(
 
     def up(ms: float) -> float:
         return BOTTOM - (BOTTOM - TOP) * (math.log10(ms) - low) / (high - low)
+
+    def place(points: Sequence[Point]) -> list[Point]:
+        return [(across(x), up(ms)) for x, ms in sorted(points) if ms > 0]
 
     parts = [_text(LEFT, 34, f"{unit}, logarithmic"), _text(RIGHT, BOTTOM + 32, x_name, "end")]
     parts += [_text(across(n * step), BOTTOM + 14, it, "middle") for n, it in enumerate(ticks)]
@@ -84,18 +98,27 @@ def _line_chart(
         parts += [_line([(LEFT, y), (RIGHT, y)], "ink"), _text(RIGHT + 4, y, "limit")]
     for number, (name, points) in enumerate(lines.items()):
         colour, legend = f"c{number}", RIGHT - 120 * (len(lines) - number)
-        parts += [_line([(across(x), up(ms)) for x, ms in sorted(points) if ms > 0], colour, 2)]
+        parts += [_line(place(points), colour, 2)]
+        if dashed:
+            parts += [_line(place(dashed[name]), colour, 2, is_dashed=True)]
+            parts += [_dot(x, y, colour) for x, y in place([*points, *dashed[name]])]
         parts += [_line([(legend, 14), (legend + 12, 14)], colour, 3), _text(legend + 18, 14, name)]
-    return _svg(title, BOTTOM + 44, parts)
+    parts += [_text(LEFT, BOTTOM + 48 + 16 * n, it) for n, it in enumerate(notes)]
+    return _svg(title, BOTTOM + 44 + 16 * len(notes), parts)
 
 
 def _text(x: float, y: float, text: str, anchor: str = "start") -> str:
     return f'<text x="{x:.1f}" y="{y + 4:.1f}" text-anchor="{anchor}">{html.escape(text)}</text>'
 
 
-def _line(points: Sequence[Point], colour: str, width: int = 1) -> str:
+def _dot(x: float, y: float, colour: str) -> str:
+    return f'<circle cx="{x:.1f}" cy="{y:.1f}" r="3" fill="var(--{colour})"/>'
+
+
+def _line(points: Sequence[Point], colour: str, width: int = 1, is_dashed: bool = False) -> str:
     path = " ".join(f"{x:.1f},{y:.1f}" for x, y in points)
     stroke = f'stroke="var(--{colour})" stroke-width="{width}"'
+    stroke += ' stroke-dasharray="5 4"' if is_dashed else ""
     return f'<polyline points="{path}" fill="none" {stroke}/>'
 
 

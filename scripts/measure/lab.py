@@ -17,7 +17,7 @@ Series = tuple[str, str]
 Turns = Mapping[str, Callable[[], Sample]]
 
 HTTP, GRPC, CLIENT, ETCD, POSTGRES = "HTTP", "plain gRPC", "Rust client", "etcd", "PostgreSQL"
-NEW, OLD, ALONE = "new", "old", "alone"
+NEW, OLD, PACKAGED, ALONE = "new", "old", "packaged", "alone"
 ONE_CALLER, MANY_CALLERS = "1 caller", "64 callers"
 
 # The settings of experiments whose turns include compactions.
@@ -40,6 +40,7 @@ class Lab:
     workloads: list[str]
     # The contenders that are not installed, each with advice.
     missing: dict[str, str]
+    packaged: Path | None = None
     rounds: int = 3
     seconds: int = 4
     warmup: int = 1

@@ -137,7 +137,7 @@ class Postgres:
         self.sql("ALTER TABLE bench ADD balance bigint NOT NULL DEFAULT 0")
 
     def measure(self, load: Load) -> Sample:
-        """Measures uniform puts, gets or transfers, as fast as the clients can send them."""
+        """Measures uniform puts, gets or transfers."""
         threads = min(len(os.sched_getaffinity(0)), load.clients)
         return self.measure_script(SCRIPTS[load.workload], load, threads)
 
@@ -153,6 +153,7 @@ class Postgres:
         command += [f"--time={warmup + load.seconds + 1}", "--log", "--log-prefix=transactions"]
         command += [f"--define=records={load.records}"]
         command += [f"--define=filler={_random_text(VALUE_BYTES - 2 * STAMP_DIGITS)}"]
+        command += [f"--rate={load.rate}"] if load.rate else []
         with running(command, self.folder / "pgbench.log", **self.options) as pgbench:
             time.sleep(warmup)
             cpu_before, start = cpu_seconds(self.pids), time.time()
@@ -175,13 +176,17 @@ class Postgres:
             for first, last in spans
             if max(first, start) < min(last, end)
         )
-        return Sample(done / (end - start), p50_ms, p99_ms, cpu * 1e6 / done, errors=0)
+        if load.rate:
+            # These spans include the wait for a free client, during which no work is done.
+            done = count
+        return Sample(done / (end - start), p50_ms, p99_ms, cpu * 1e6 / done, due_rate=load.rate)
 
     def _take_spans(self) -> Iterator[tuple[float, float]]:
         """Yields the start and the end of each transaction, and deletes the logs."""
         for log in list(self.folder.glob("transactions.*")):
             for line in log.read_text().splitlines():
-                _client, _number, latency_us, _script, seconds, micros = line.split()
+                # With a rate, the latency counts from the scheduled time, so it includes the lag.
+                _client, _number, latency_us, _script, seconds, micros, *_lag = line.split()
                 end = int(seconds) + int(micros) / 1e6
                 yield end - int(latency_us) / 1e6, end
             log.unlink()

@@ -1,4 +1,4 @@
-"""Starts and stops servers, and reads their CPU time."""
+"""Starts and stops servers, and reads their CPU time and memory."""
 
 import collections
 import contextlib
@@ -83,8 +83,8 @@ def free_ports(count: int) -> list[int]:
         return [listener.getsockname()[1] for listener in bound]
 
 
-def cpu_seconds(pids: Sequence[int]) -> float:
-    """Returns the CPU time of these processes and all their descendants, including ended ones."""
+def _ticks_of_trees(pids: Sequence[int]) -> dict[int, int]:
+    """Returns these processes and all their descendants, each with its CPU time in ticks."""
     ticks: dict[int, int] = {}
     children = collections.defaultdict(list)
     for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
@@ -94,10 +94,37 @@ def cpu_seconds(pids: Sequence[int]) -> float:
             children[int(fields[1])].append(pid)
             ticks[pid] = sum(map(int, fields[11:15]))
 
-    def of_tree(pid: int) -> int:
-        return ticks.get(pid, 0) + sum(map(of_tree, children[pid]))
+    def with_descendants(roots: Sequence[int]) -> list[int]:
+        return [it for pid in roots for it in (pid, *with_descendants(children[pid]))]
 
-    return sum(map(of_tree, pids)) / os.sysconf("SC_CLK_TCK")
+    return {pid: ticks.get(pid, 0) for pid in with_descendants(pids)}
+
+
+def cpu_seconds(pids: Sequence[int]) -> float:
+    """Returns the CPU time of these processes and all their descendants, including ended ones."""
+    return sum(_ticks_of_trees(pids).values()) / os.sysconf("SC_CLK_TCK")
+
+
+def memory_mib(pids: Sequence[int], name: str) -> float:
+    """Adds up a line of `smaps_rollup` for these processes and all their descendants."""
+    kib = 0
+    for pid in _ticks_of_trees(pids):
+        # The process may have ended.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            kib += proc_number(pid, "smaps_rollup", name)
+    return kib / 1024
+
+
+def thread_cpu_seconds(pid: int) -> dict[str, dict[int, float]]:
+    """Returns the CPU time of each thread of a process, by its name and its id."""
+    threads: dict[str, dict[int, float]] = {}
+    for task in Path(f"/proc/{pid}/task").iterdir():
+        # The thread may have ended.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            name = (task / "comm").read_text().strip()
+            nanoseconds = int((task / "schedstat").read_text().split()[0])
+            threads.setdefault(name, {})[int(task.name)] = nanoseconds / 1e9
+    return threads
 
 
 def exact_cpu_seconds(pids: Sequence[int]) -> float:

@@ -32,6 +32,20 @@ CACHED_RECORDS = 100
 SLOW_RATE_MAX = 5000
 
 
+def start_others(
+    lab: Lab, stack: contextlib.ExitStack, folder: Path, with_postgres: bool = True
+) -> dict[str, Database]:
+    """Starts and fills etcd and PostgreSQL, if they are installed."""
+    databases: dict[str, Database] = {}
+    if ETCD not in lab.missing:
+        databases[ETCD] = members = stack.enter_context(etcd.cluster(lab.program, folder))
+        members.fill(lab.records)
+    if with_postgres and POSTGRES not in lab.missing:
+        databases[POSTGRES] = servers = stack.enter_context(postgres.cluster())
+        servers.fill(lab.records)
+    return databases
+
+
 def throughput(lab: Lab, rows: set[str], folder: Path) -> None:
     """Puts and gets on three nodes. The row `grpc` alone needs only two contenders."""
     workloads = [it for it in ("put", "get") if f"http-{it}" in rows]
@@ -46,12 +60,7 @@ def throughput(lab: Lab, rows: set[str], folder: Path) -> None:
             GRPC: nodes.grpc(),
             CLIENT: nodes.client(),
         }
-        if ETCD not in lab.missing:
-            databases[ETCD] = members = stack.enter_context(etcd.cluster(lab.program, folder))
-            members.fill(lab.records)
-        if workloads and POSTGRES not in lab.missing:
-            databases[POSTGRES] = servers = stack.enter_context(postgres.cluster())
-            servers.fill(lab.records)
+        databases |= start_others(lab, stack, folder, with_postgres=bool(workloads))
         for workload, names in plan.items():
             lab.compare(workload, lab.load(workload), {name: databases[name] for name in names})
 

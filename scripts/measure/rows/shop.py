@@ -14,14 +14,14 @@ from pathlib import Path
 from .. import postgres, stator
 from ..bench import Bench, Load, Sample
 from ..experiment import Experiment
-from ..lab import ALONE, HTTP, MANY_CALLERS, OLD, ONE_CALLER, POSTGRES, Lab
-from ..processes import wait_until_idle
+from ..lab import ALONE, HTTP, MANY_CALLERS, OLD, ONE_CALLER, PACKAGED, POSTGRES, Lab
+from ..processes import memory_mib, wait_until_idle
 from ..table import Target
 from .sdks import LIGHT_RATE, check_delay
 from .shop_sql import PostgresShop
 
 GET, QUERY, SCAN, TRANSFER = "shop-get", "shop-query", "shop-scan", "shop-transfer"
-DISK, LARGE = "shop-disk", "shop-large"
+DISK, MEMORY, LARGE = "shop-disk", "shop-memory", "shop-large"
 BESIDE_SCANS, SLOW_DISK = "shop-beside-scans", "shop-slow-disk"
 
 # The workloads in the order in which they run, each with its number of callers.
@@ -33,13 +33,14 @@ WRITES = {
     "shop-hot-counter": 64,
     TRANSFER: 64,
 }
-GROUP = (*READS, DISK, *WRITES)
+GROUP = (*READS, DISK, *WRITES, MEMORY)
 
 BY_SIZE, TENFOLD, ON_SLOW_DISK = "{} by size", "{} with 10x the items", "{}, slow disk"
 # The gets beside scans, each with its rate.
 GETS_BESIDE_SCANS = {f"{GET} at full speed": None, f"{GET} at 1,000/s": LIGHT_RATE}
 
 BESIDE_FOUR_SCANS, ITEM_BYTES = "beside four scans", "bytes/item"
+MEMORY_AFTER, PSS, USED_PSS = "memory after {}", "PSS MiB", "PSS MiB without freed pages"
 
 # The keys in `Lab.missing` if the old build has no transactions, and if the table is too small.
 OLD_TRANSACTIONS, SORTED_FILES = "old transactions", "sorted files"
@@ -98,9 +99,10 @@ def start_shops(
         if name == POSTGRES:
             shops[name] = PostgresShop(stack.enter_context(postgres.cluster()))
         else:
-            program, data = lab.old if name == OLD else lab.program, folder / f"{name}-{orders}"
+            program = {OLD: lab.old, PACKAGED: lab.packaged}.get(name) or lab.program
+            data = folder / f"{name}-{orders}"
             nodes = stack.enter_context(stator.cluster(program, data, *flags))
-            # Both builds get the same load generator.
+            # All builds get the same load generator.
             shops[name] = StatorShop(replace(nodes, program=lab.program), data)
         start = time.monotonic()
         shops[name].fill(orders)
@@ -115,13 +117,17 @@ def start_shops(
 def orders(lab: Lab, rows: set[str], folder: Path) -> None:
     """Loads each contender once. The writes run last, because they change the table's size."""
     contenders = [HTTP]
-    contenders += [OLD] if rows.intersection(GROUP) else []
+    contenders += [PACKAGED, OLD] if rows.intersection(GROUP) else []
     contenders += [POSTGRES] if rows != {BESIDE_SCANS} else []
     with contextlib.ExitStack() as stack:
         shops = start_shops(lab, stack, folder, contenders, lab.records)
         settled = time.monotonic() + DISK_SETTLE_SECONDS
+        if MEMORY in rows:
+            _record_memory(lab, "the load", shops)
         for workload in (it for it in READS if it in rows):
             lab.compare(workload, load_of(lab, workload), shops)
+        if MEMORY in rows and rows.intersection(READS):
+            _record_memory(lab, "the reads", shops)
         if BESIDE_SCANS in rows:
             _gets_beside_scans(lab, shops[HTTP])
         if DISK in rows:
@@ -134,6 +140,16 @@ def orders(lab: Lab, rows: set[str], folder: Path) -> None:
             if workload == TRANSFER and OLD_TRANSACTIONS in lab.missing:
                 shops.pop(OLD)
             lab.compare(workload, load_of(lab, workload), shops)
+        if MEMORY in rows and rows.intersection(WRITES):
+            _record_memory(lab, "the writes", shops)
+
+
+def _record_memory(lab: Lab, step: str, shops: dict[str, Shop]) -> None:
+    for name, shop in shops.items():
+        pids = shop.nodes.pids if isinstance(shop, StatorShop) else shop.servers.pids
+        pss, freed = (memory_mib(pids, it) for it in ("Pss:", "LazyFree:"))
+        sample = Sample(others={PSS: pss, USED_PSS: pss - freed})
+        lab.record((MEMORY_AFTER.format(step), name), sample)
 
 
 def _gets_beside_scans(lab: Lab, shop: Shop) -> None:
@@ -203,9 +219,12 @@ def _targets() -> Iterator[Target]:
     for row, (_, bar, goal) in WORKLOADS.items():
         needs = OLD_TRANSACTIONS if row == TRANSFER else None
         yield Target(row, row, HTTP, POSTGRES, bar, goal, "item_rate")
+        yield Target(row, row, PACKAGED, POSTGRES, measure="item_rate")
         yield Target(row, row, HTTP, OLD, 0.97, None, "item_rate", needs=needs)
     yield Target(DISK, DISK, POSTGRES, HTTP, 2.2, 3, ITEM_BYTES, needs=SORTED_FILES)
     yield Target(DISK, DISK, OLD, HTTP, 0.97, None, ITEM_BYTES, needs=SORTED_FILES)
+    for measure in (PSS, USED_PSS):
+        yield Target(MEMORY, MEMORY_AFTER.format("*"), HTTP, measure=measure)
     yield Target(LARGE, BY_SIZE.format("*"), TENFOLD.format(HTTP), HTTP, 0.6)
     yield Target(LARGE, BY_SIZE.format("*"), TENFOLD.format(POSTGRES), POSTGRES)
     for load in GETS_BESIDE_SCANS:
@@ -218,6 +237,9 @@ EXPERIMENTS = [
         {
             **{row: summary for row, (summary, _, _) in WORKLOADS.items()},
             DISK: "The disk space of an order.",
+            MEMORY: "The memory of each contender's three servers together. It is the proportional"
+            " set size (PSS) of their processes between turns, so it leaves out the page cache and"
+            " the processes that PostgreSQL starts for its clients.",
             LARGE: "Queries and gets with ten times the orders.",
             BESIDE_SCANS: "The p99 of gets during four scans.",
         },
