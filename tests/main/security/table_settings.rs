@@ -139,11 +139,12 @@ impl Node<'_> {
     }
 }
 
-/// Removes the ids, times and states in which a new table differs from its source.
+/// Removes the ids, times and states in which a new table differs from its source. For example, the
+/// first backup of a restored schedule changes the table's settings, which is an obstacle to splits.
 fn remove_identity(json: &mut Value) {
     const NAMES: &str = "TableId CreationDateTime LatestStreamArn LatestStreamLabel RestoreSummary \
         ContributorInsightsRuleList DestinationStatusDescription id created created_ms last next \
-        state paused lag_ms";
+        state paused lag_ms obstacle";
     match json {
         Value::Object(fields) => {
             fields.retain(|name, _| NAMES.split(' ').all(|it| it != name));
