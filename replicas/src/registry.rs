@@ -119,6 +119,9 @@ pub struct Replicas {
     pub load: crate::load::LoadMeter,
     #[doc(hidden)]
     pub vectors: crate::vectors::VectorCaches,
+    /// Whether the cluster's format lets leaders store items with their sizes.
+    #[doc(hidden)]
+    pub stores_item_sizes: Arc<AtomicBool>,
     pub(crate) work: crate::work::WorkSignals,
     running: RwLock<BTreeMap<GroupId, Arc<Replica>>>,
     /// Replicas that stopped on a fault, with the reason.

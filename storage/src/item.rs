@@ -3,16 +3,18 @@
 //!
 //! ```text
 //! offset  bytes  field
-//! 0       1      format version: 1
+//! 0       1      format version: 1, or 2 with the size
 //! 1       1      flags: 1 a region name is present, 2 a serialization time is present
 //! 2       4      crc32 (IEEE) of the item's engine key, of bytes 0 and 1, and of everything after this field
 //! 6       8      stamp: hybrid time
-//! 14      8      serialization time, if its flag is set
+//! 14      3      in version 2: the item's size, as DynamoDB counts it
+//! ..      8      serialization time, if its flag is set
 //! ..      1 + n  stamp: length and name of the region, if its flag is set
 //! ..             the item: protobuf bytes of `stator.v1.Item`
 //! ```
 //!
-//! Integers are big endian. An item written in its own cluster has a header of 14 bytes.
+//! Integers are big endian. An item written in its own cluster has a header of 14 or 17 bytes.
+//! Without the size, a page of a Query or Scan has to walk each item to find where it ends.
 //!
 //! The checksum covers the key. So if an engine returns the value of another key, this is detected
 //! like a flipped bit. Other regions, the change log and indexes get only the item's bytes and the
@@ -29,14 +31,17 @@ use stator_model::codec::EncodedItem;
 use crate::error::{Error, Result};
 use crate::key::hex;
 
-/// The format that is written, and the newest one that can be read.
-pub const FORMAT: u8 = 1;
+/// The newest format that can be read.
+pub const FORMAT: u8 = WITH_SIZE;
+const WITHOUT_SIZE: u8 = 1;
+const WITH_SIZE: u8 = 2;
 
 const WITH_REGION: u8 = 1;
 const WITH_SERIALIZED: u8 = 2;
 
 const CHECKED_FROM: usize = 6;
 const HEADER_BYTES_MIN: usize = 14;
+const SIZE_BYTES: usize = 3;
 
 /// The name of a region: the cluster of a global table that wrote an item. Empty for writes of this
 /// cluster.
@@ -132,10 +137,20 @@ impl StoredItem {
     /// Encodes the value for an engine key, in one allocation.
     #[must_use]
     pub fn seal(&self, key: &[u8]) -> Bytes {
+        self.seal_with_size(key, None)
+    }
+
+    /// Like [`Self::seal`], and also stores the item's size, if it is given.
+    pub(crate) fn seal_with_size(&self, key: &[u8], item_size: Option<u64>) -> Bytes {
         let item = self.item.as_bytes();
         let region = self.stamp.region.as_bytes();
-        let mut flags = 0;
+        let item_size = item_size.filter(|size| size >> (8 * SIZE_BYTES) == 0);
+        let (mut version, mut flags) = (WITHOUT_SIZE, 0);
         let mut size = HEADER_BYTES_MIN + item.len();
+        if item_size.is_some() {
+            version = WITH_SIZE;
+            size += SIZE_BYTES;
+        }
         if self.serialized.is_some() {
             flags |= WITH_SERIALIZED;
             size += 8;
@@ -145,8 +160,11 @@ impl StoredItem {
             size += 1 + region.len();
         }
         let mut out = BytesMut::with_capacity(size);
-        out.put_slice(&[FORMAT, flags, 0, 0, 0, 0]);
+        out.put_slice(&[version, flags, 0, 0, 0, 0]);
         out.put_u64(self.stamp.time);
+        if let Some(item_size) = item_size {
+            out.put_uint(item_size, SIZE_BYTES);
+        }
         if let Some(serialized) = self.serialized {
             out.put_u64(serialized);
         }
@@ -166,15 +184,16 @@ impl StoredItem {
     /// `Error::Corruption`, with the key in hexadecimal, if the value was not encoded for this key.
     /// `Error::Version` if its format is newer than this code.
     pub fn open(value: &Bytes, key: &[u8]) -> Result<Self> {
-        let Header { stamp, serialized, len } = Self::check(value, key)?;
-        let item = EncodedItem::from_bytes(value.slice(CHECKED_FROM + len..));
-        Ok(Self { stamp, serialized, item })
+        Self::open_with_size(value.clone(), key).map(|(stored, _)| stored)
     }
 
-    /// Like [`Self::open`] for the item alone, without another reference to the value.
-    pub(crate) fn open_item(mut value: Bytes, key: &[u8]) -> Result<EncodedItem> {
-        value.advance(CHECKED_FROM + Self::check(&value, key)?.len);
-        Ok(EncodedItem::from_bytes(value))
+    /// Like [`Self::open`], without another reference to the value. Also returns the item's size, if
+    /// the value has it.
+    #[inline]
+    pub(crate) fn open_with_size(mut value: Bytes, key: &[u8]) -> Result<(Self, Option<u64>)> {
+        let Header { stamp, serialized, item_size, len } = Self::check(&value, key)?;
+        value.advance(CHECKED_FROM + len);
+        Ok((Self { stamp, serialized, item: EncodedItem::from_bytes(value) }, item_size))
     }
 
     #[inline]
@@ -201,15 +220,22 @@ impl StoredItem {
 struct Header {
     stamp: Stamp,
     serialized: Option<u64>,
+    item_size: Option<u64>,
     len: usize,
 }
 
 impl Header {
     fn parse(version: u8, flags: u8, bytes: &[u8]) -> Option<Self> {
-        if version != FORMAT || flags & !(WITH_REGION | WITH_SERIALIZED) != 0 {
+        if version < WITHOUT_SIZE || flags & !(WITH_REGION | WITH_SERIALIZED) != 0 {
             return None;
         }
         let (time, mut rest) = bytes.split_first_chunk()?;
+        let mut item_size = None;
+        if version == WITH_SIZE {
+            let (size, after) = rest.split_first_chunk::<SIZE_BYTES>()?;
+            item_size = Some(size.as_slice().get_uint(SIZE_BYTES));
+            rest = after;
+        }
         let mut serialized = None;
         if flags & WITH_SERIALIZED != 0 {
             let (at, after) = rest.split_first_chunk()?;
@@ -224,7 +250,7 @@ impl Header {
             rest = after;
         }
         let stamp = Stamp { time: u64::from_be_bytes(*time), region };
-        Some(Self { stamp, serialized, len: bytes.len() - rest.len() })
+        Some(Self { stamp, serialized, item_size, len: bytes.len() - rest.len() })
     }
 }
 
@@ -251,9 +277,10 @@ pub fn fuzz_open(data: &[u8]) -> Option<StoredItem> {
     }
     let crc = checksum(KEY, &value);
     value[2..CHECKED_FROM].copy_from_slice(&crc.to_be_bytes());
-    let stored = StoredItem::open(&value.into(), KEY).ok()?;
-    assert_eq!(StoredItem::open(&stored.seal(KEY), KEY).as_ref(), Ok(&stored));
-    Some(stored)
+    let opened = StoredItem::open_with_size(value.into(), KEY).ok()?;
+    let sealed = opened.0.seal_with_size(KEY, opened.1);
+    assert_eq!(StoredItem::open_with_size(sealed, KEY).as_ref(), Ok(&opened));
+    Some(opened.0)
 }
 
 #[cfg(test)]

@@ -146,11 +146,22 @@ impl<'a> PageBuilder<'a> {
     /// Like [`push`](Self::push), for an item in canonical form.
     #[doc(hidden)]
     pub fn push_stored(&mut self, key: Bytes, item: EncodedItem) -> Result<ControlFlow<()>> {
+        self.push_with_size(key, item, None)
+    }
+
+    /// Like [`push_stored`](Self::push_stored), and does not count the item's size if it is given.
+    #[doc(hidden)]
+    pub fn push_with_size(
+        &mut self,
+        key: Bytes,
+        item: EncodedItem,
+        size: Option<u64>,
+    ) -> Result<ControlFlow<()>> {
         if self.full {
             return Ok(ControlFlow::Break(()));
         }
         self.scanned_count += 1;
-        let size = item.stored_size()?;
+        let size = size.map_or_else(|| item.stored_size(), |size| Ok(size as usize))?;
         self.bytes += size;
         self.last_key = Some(key);
         if self.usage.is_some() {

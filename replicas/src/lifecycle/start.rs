@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::{Event, GroupSpec, Recovered, ReplicaId, ReplicaView, StartGroup};
 use stator_storage::machine::AppliedMark;
 use stator_storage::mutation::{Mutation, planted};
@@ -90,13 +91,17 @@ impl Lifecycle {
             view.set_configuration(configuration.clone());
         }
         let clock = self.node.runtime.clock.clone();
-        let evaluator = PartitionEvaluator::new(
+        let mut evaluator = PartitionEvaluator::new(
             self.node.engine.clone(),
             spec.clone(),
             self.known_items.clone(),
         )
         .with_image_bytes_max(self.image_bytes_max)
         .with_agreed_ms(move || clock.agreed_ms());
+        // An older program must be able to read the catalog, to learn that it is too old.
+        if group != CATALOG_GROUP {
+            evaluator = evaluator.with_item_sizes(self.node.replicas.stores_item_sizes.clone());
+        }
         self.node.replicas.insert(Arc::new(Replica {
             spec,
             view: view.clone(),

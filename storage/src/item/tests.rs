@@ -17,33 +17,48 @@ fn any_stored() -> impl Strategy<Value = StoredItem> {
     )
 }
 
+/// A size that fits into a header, or none.
+fn any_size() -> impl Strategy<Value = Option<u64>> {
+    prop::option::of(0..1u64 << 24)
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
-    fn items_can_be_decoded(stored in any_stored(), key in prop::collection::vec(any::<u8>(), 0..20)) {
-        let value = stored.seal(&key);
-        prop_assert_eq!(StoredItem::open(&value, &key), Ok(stored));
+    fn items_can_be_decoded(
+        stored in any_stored(),
+        size in any_size(),
+        key in prop::collection::vec(any::<u8>(), 0..20),
+    ) {
+        let value = stored.seal_with_size(&key, size);
+        prop_assert_eq!(StoredItem::open(&value, &key), Ok(stored.clone()));
+        prop_assert_eq!(StoredItem::open_with_size(value, &key), Ok((stored, size)));
     }
 
     #[test]
-    fn a_flipped_bit_is_detected(stored in any_stored(), at in any::<usize>(), bit in 0..8u32) {
-        let mut value = stored.seal(b"key").to_vec();
+    fn a_flipped_bit_is_detected(
+        stored in any_stored(),
+        size in any_size(),
+        at in any::<usize>(),
+        bit in 0..8u32,
+    ) {
+        let mut value = stored.seal_with_size(b"key", size).to_vec();
         let at = at % value.len();
         value[at] ^= 1 << bit;
         prop_assert!(StoredItem::open(&value.into(), b"key").is_err());
     }
 
     #[test]
-    fn a_truncated_value_is_detected(stored in any_stored(), cut in any::<usize>()) {
-        let value = stored.seal(b"key");
+    fn a_truncated_value_is_detected(stored in any_stored(), size in any_size(), cut in any::<usize>()) {
+        let value = stored.seal_with_size(b"key", size);
         let cut = cut % value.len();
         prop_assert!(StoredItem::open(&value.slice(..cut), b"key").is_err());
     }
 
     #[test]
     fn any_bytes_are_decoded_or_refused(
-        version in prop_oneof![Just(FORMAT), any::<u8>()],
+        version in prop_oneof![1..=FORMAT, any::<u8>()],
         flags in prop_oneof![0..4u8, any::<u8>()],
         rest in prop::collection::vec(any::<u8>(), 0..60),
     ) {
@@ -82,9 +97,16 @@ fn the_bytes_on_disk_never_change() {
     let mut remote = stored();
     remote.stamp.region = Region::new("eu").unwrap();
     remote.serialized = Some(9);
-    let remote = remote.seal(b"key");
+    let (sized, remote) = (remote.seal_with_size(b"key", Some(0x0a_0b0c)), remote.seal(b"key"));
     assert_eq!(remote[..2], [1, 3]);
     assert_eq!(remote[6..], *b"\x01\x02\x03\x04\x05\x06\x07\x08\0\0\0\0\0\0\0\x09\x02euitem");
+    assert_eq!(sized[..2], [2, 3]);
+    assert_eq!(sized[6..], [&remote[6..14], b"\x0a\x0b\x0c", &remote[14..]].concat());
+}
+
+#[test]
+fn a_size_that_does_not_fit_is_left_out() {
+    assert_eq!(stored().seal_with_size(b"key", Some(1 << 24)), stored().seal(b"key"));
 }
 
 #[test]
@@ -106,7 +128,7 @@ fn a_newer_format_is_distinguished_from_corruption() {
     let mut value = stored().seal(b"key").to_vec();
     value[0] = FORMAT + 1;
     let error = StoredItem::open(&value.into(), b"key").unwrap_err();
-    assert!(matches!(error, Error::Version { found: 2, known: 1, .. }), "{error}");
+    assert!(matches!(error, Error::Version { found: 3, known: 2, .. }), "{error}");
 }
 
 #[test]

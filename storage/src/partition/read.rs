@@ -86,7 +86,7 @@ pub fn get(
     }
     let key = item_key(spec.table_id, key);
     match reader.get(&key)? {
-        Some(value) => Ok(Some(StoredItem::open_item(value, &key)?)),
+        Some(value) => Ok(Some(StoredItem::open_with_size(value, &key)?.0.item)),
         None => Ok(None),
     }
 }
@@ -178,18 +178,19 @@ struct PageScope<'a> {
 }
 
 impl PageScope<'_> {
-    /// Returns the pagination key and the item for a scanned key and value. For a local index,
-    /// looks up the item, and returns `None` if it was deleted or its index key has changed.
+    /// Returns the pagination key, the item and its stored size for a scanned key and value. For a
+    /// local index, looks up the item, and returns `None` if it was deleted or its index key has
+    /// changed.
     fn resolve(
         &self,
         reader: &dyn Reader,
         mut key: Bytes,
         value: Bytes,
-    ) -> Result<Option<(Bytes, EncodedItem)>, Error> {
+    ) -> Result<Option<(Bytes, EncodedItem, Option<u64>)>, Error> {
         let Some(number) = self.index else {
-            let item = StoredItem::open_item(value, &key)?;
+            let (StoredItem { item, .. }, size) = StoredItem::open_with_size(value, &key)?;
             key.advance(ITEM_PREFIX_BYTES.min(key.len()));
-            return Ok(Some((key, item)));
+            return Ok(Some((key, item, size)));
         };
         let corrupt = |what: &str| Error::corruption(format!("key {}", hex(&key)), 0, what);
         let schema_mismatch = || corrupt("it does not match the index's key schema");
@@ -200,10 +201,10 @@ impl PageScope<'_> {
             LocalIndexKey::split(schema, index, &index_key).ok_or_else(schema_mismatch)?;
         let item_key = item_key(self.spec.table_id, &primary);
         let Some(value) = reader.get(&item_key)? else { return Ok(None) };
-        let item = StoredItem::open_item(value, &item_key)?;
+        let (StoredItem { item, .. }, size) = StoredItem::open_with_size(value, &item_key)?;
         let current_key = LocalIndexKey::of_item(index, &primary, &item);
         let is_here = current_key.is_ok_and(|it| it.is_some_and(|it| *it.bytes() == index_key));
-        Ok(is_here.then_some((index_key, item)))
+        Ok(is_here.then_some((index_key, item, size)))
     }
 }
 
@@ -228,11 +229,11 @@ fn fill(
     let mut refused = None;
     let mut read = 0u32;
     reader.scan(range, direction, &mut |key, value| {
-        let Some((key, item)) = reading.resolve(reader, key, value)? else {
+        let Some((key, item, size)) = reading.resolve(reader, key, value)? else {
             return Ok(ControlFlow::Continue(()));
         };
         let step = page.scanned_bytes() / BYTES_BETWEEN_CHECKS;
-        match page.push_stored(key, item) {
+        match page.push_with_size(key, item, size) {
             Ok(ControlFlow::Continue(())) => {}
             Ok(ControlFlow::Break(())) => {
                 stop = Stop::Full;

@@ -21,6 +21,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use stator_catalog::records::{CATALOG_GROUP, record_key};
@@ -32,7 +33,7 @@ use stator_proto::peer::v1 as wire;
 use stator_server_data::context::CallContext;
 use stator_server_data::dir;
 use stator_server_data::formats::{
-    FIRST, WITH_CHECKED_BACKUPS, WITH_TRANSACTIONS, WITH_WORK_REPORTS,
+    FIRST, WITH_CHECKED_BACKUPS, WITH_ITEM_SIZES, WITH_TRANSACTIONS, WITH_WORK_REPORTS,
 };
 use stator_server_data::join::join_all;
 
@@ -116,6 +117,8 @@ impl Membership {
         }
         self.catalog.set_event_ids(event_ids::of_cluster(cluster));
         self.catalog.set_formats(written, format);
+        let stores_sizes = self.catalog.written_format() >= WITH_ITEM_SIZES;
+        self.resources.replicas.stores_item_sizes.store(stores_sizes, Ordering::Relaxed);
         // Nodes without certificates read the record only here.
         self.catalog.set_enforces_throughput(AccessSettings::of(cluster).enforces_throughput);
         if format > newest {

@@ -1,4 +1,5 @@
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use stator_model::api::{PutItem, Query, Scan, Segment, Values};
 use stator_model::{AttributeValue, Item};
@@ -309,4 +310,38 @@ fn a_page_of_few_large_items_checks_its_deadline() {
         let found = pages(&leader.engine, query_of("a", ""), &mut || true);
         assert_eq!(found.iter().map(|page| page.count).collect::<Vec<_>>(), [2, 1]);
     }
+}
+
+#[test]
+fn items_with_and_without_a_stored_size_give_the_same_counters_and_pages() {
+    let results = [None, Some(0), Some(20)].map(|sized_from| {
+        let (mut leader, has_sizes) = (Leader::on_memory(), Arc::<AtomicBool>::default());
+        leader.evaluator = leader.evaluator.with_item_sizes(has_sizes.clone());
+        for step in 0..60 {
+            has_sizes.store(sized_from.is_some_and(|from| step >= from), Ordering::Relaxed);
+            leader.propose_each([add("a", step % 30, 1 << step)]);
+            leader.apply_all();
+        }
+        let prepared = query_of("a", "").prepare(&schema()).unwrap();
+        let mut page = prepared.page().with_bytes_max(200);
+        fill_query(leader.engine.as_ref(), &spec(), &prepared, &mut page, &mut never).unwrap();
+        let stored = leader.engine.get(&item_key(7, &key("a", 0))).unwrap().unwrap();
+        assert_eq!(stored[0], 1 + u8::from(sized_from.is_some()));
+        (leader.evaluator.counters(), page.finish(false).unwrap())
+    });
+    assert!((2..30).contains(&results[0].1.count), "the size ends the page");
+    assert!(results.iter().all(|it| *it == results[0]), "{results:?}");
+}
+
+#[test]
+fn a_page_takes_the_size_from_the_header() {
+    let engine = &engines_with_items()[0];
+    let stored = item_key(7, &key("b", 3));
+    let sealed = StoredItem { stamp: Stamp::local(1), serialized: None, item: item("b", 3, 0) };
+    let mut batch = Batch::default();
+    batch.put(stored.clone(), sealed.seal_with_size(&stored, Some(2 << 20)));
+    engine.write(&batch).unwrap();
+    let prepared = query_of("b", "").prepare(&schema()).unwrap();
+    let page = query(engine.as_ref(), &spec(), &prepared, &mut never).unwrap();
+    assert_eq!(songs(&page.items), [0, 1, 2, 3]);
 }

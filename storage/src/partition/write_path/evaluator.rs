@@ -56,6 +56,7 @@ mod write;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use stator_model::capacity::Usage;
@@ -123,6 +124,8 @@ pub struct PartitionEvaluator {
     usage: Option<Usage>,
     /// Without it, commit times follow the wall clock of the draft.
     agreed_ms: Option<AgreedClock>,
+    /// Whether items are stored with their sizes. All replicas must be able to read that.
+    stores_sizes: Arc<AtomicBool>,
 }
 
 /// Reads the wall time that the nodes agree on, in milliseconds.
@@ -153,6 +156,7 @@ impl PartitionEvaluator {
             image_budget_max: IMAGE_BUDGET_BYTES,
             usage: None,
             agreed_ms: None,
+            stores_sizes: Arc::default(),
         }
     }
 
@@ -161,6 +165,13 @@ impl PartitionEvaluator {
     #[must_use]
     pub fn with_agreed_ms(self, read: impl Fn() -> Option<u64> + Send + Sync + 'static) -> Self {
         Self { agreed_ms: Some(Box::new(read)), ..self }
+    }
+
+    /// Stores items with their sizes while `is_allowed` is set.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_item_sizes(self, is_allowed: Arc<AtomicBool>) -> Self {
+        Self { stores_sizes: is_allowed, ..self }
     }
 
     /// Lowers the bytes of old and new items that one request may add to an entry, for a log with

@@ -4,6 +4,7 @@ mod accepted_loss;
 mod backup_formats;
 mod founding;
 pub(crate) mod healing;
+mod item_sizes;
 pub(crate) mod joining;
 mod lost_disks;
 pub(crate) mod peers;

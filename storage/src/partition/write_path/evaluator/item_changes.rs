@@ -1,6 +1,7 @@
 //! Adds the changes of items to an entry, and updates the state of the partition.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use stator_model::EncodedItem;
@@ -150,9 +151,8 @@ impl PartitionEvaluator {
             }
             _ => Stamp { time: self.next_stamp(draft.wall_ms)?, region: self.spec.region },
         };
-        let value = item
-            .as_ref()
-            .map(|(item, _)| StoredItem { stamp, serialized: None, item: item.clone() }.seal(&key));
+        let value =
+            item.as_ref().map(|(item, size)| self.seal_item(&key, item, stamp, Some(*size)));
         if let Some(images) = state.images_for(cause) {
             let note = Note {
                 commit: self.commit_of(cause, images, &mut state, draft),
@@ -208,6 +208,18 @@ impl PartitionEvaluator {
         self.count(draft.index, writes, state);
         self.overlay.put(draft.index, key, Image { item, stamp, queued });
         Ok(())
+    }
+
+    /// Encodes the value that the engine stores for an item.
+    pub(super) fn seal_item(
+        &self,
+        key: &[u8],
+        item: &EncodedItem,
+        stamp: Stamp,
+        size: Option<u64>,
+    ) -> Bytes {
+        let size = size.filter(|_| self.stores_sizes.load(Ordering::Relaxed));
+        StoredItem { stamp, serialized: None, item: item.clone() }.seal_with_size(key, size)
     }
 
     /// Gives a change its commit time, if the partition is archived (R46).

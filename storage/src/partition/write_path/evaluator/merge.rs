@@ -26,7 +26,7 @@ use super::PartitionEvaluator;
 use super::item_changes::{Cause, PartitionState};
 use super::write::{OldItem, STORED_HEADER_BYTES, TOMBSTONE_WEIGHT_BYTES};
 use crate::error::Result;
-use crate::item::{Stamp, StoredItem};
+use crate::item::Stamp;
 use crate::key::{ITEM_PREFIX_BYTES, item_key, tombstone_key};
 use crate::machine::Draft;
 use crate::mutation::{Mutation, planted};
@@ -263,8 +263,7 @@ impl PartitionEvaluator {
             commit: None,
         };
         let new_bytes = current.image.as_ref().map(|item| item.as_bytes().len());
-        let value =
-            current.image.map(|item| StoredItem { stamp, serialized: None, item }.seal(key));
+        let value = current.image.map(|item| self.seal_item(key, &item, stamp, current.size));
         let changes = self.state.changes.with(note.logged_bytes(key.len(), new_bytes));
         entry::push_logged(&mut draft.payload, key, value.as_deref(), &note);
         self.count(draft.index, 1, PartitionState { changes, ..self.state.clone() });

@@ -271,7 +271,8 @@ impl PartitionEvaluator {
             return Ok(NewestImage { item, size, index, stamp: Some(*stamp), queued: *queued });
         }
         let stored = self.engine.get(key)?;
-        let stored = stored.map(|value| StoredItem::open(&value, key)).transpose()?;
+        let stored = stored.map(|value| StoredItem::open_with_size(value, key)).transpose()?;
+        let (stored, size) = stored.map_or((None, None), |(stored, size)| (Some(stored), size));
         let stamp = stored.as_ref().map(|stored| stored.stamp);
         let item = stored.map(|stored| stored.item);
         let queued = match (&self.state.settings.expiry, &item) {
@@ -281,6 +282,6 @@ impl PartitionEvaluator {
             },
             _ => None,
         };
-        Ok(NewestImage { item, size: None, index: 0, stamp, queued })
+        Ok(NewestImage { item, size, index: 0, stamp, queued })
     }
 }
