@@ -10,19 +10,12 @@
 //! A report ends when the node reports something else, when its stream ends, or when it has sent
 //! nothing for a while, because the node may have failed.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use stator_consensus::{Configuration, NodeId};
-use stator_model::sync::Mutex;
-use tokio::time::Instant;
-
 use stator_replicas::disk_space::Full;
 
-/// How long a node's report about itself stays valid. It repeats the report with every ping.
-pub(super) const REPORT_LIFETIME: Duration = Duration::from_secs(3);
+use super::reports::Reports;
 
 /// The voters that keep a partition from committing writes.
 #[derive(Debug, PartialEq, Eq)]
@@ -34,40 +27,23 @@ pub(crate) struct BlockedQuorum {
 }
 
 #[derive(Debug, Default)]
-pub struct FullNodes {
-    /// The last report of each node, and when it arrived.
-    reports: Mutex<BTreeMap<NodeId, (Instant, Full)>>,
-    /// False while `reports` is empty, so that writes can skip its lock.
-    any: AtomicBool,
-}
+pub struct FullNodes(Reports<Full>);
 
 impl FullNodes {
     /// Records that a node's disk or log is full, or clears its report if `full` is `None`.
     pub fn update(&self, node: NodeId, full: Option<Full>) {
-        if full.is_none() && !self.any.load(Ordering::Relaxed) {
+        if self.0.set(node, full) == full {
             return;
         }
-        let mut reports = self.reports.lock();
-        if let Some(full) = full {
-            let before = reports.insert(node, (Instant::now(), full));
-            if before.is_none_or(|(_, before)| before != full) {
-                tracing::warn!(node = node.0, on = ?full, "a node's disk or log is full");
-            }
-        } else if reports.remove(&node).is_some() {
-            tracing::info!(node = node.0, "a node no longer reports a full disk or log");
+        match full {
+            Some(on) => tracing::warn!(node = node.0, ?on, "a node's disk or log is full"),
+            None => tracing::info!(node = node.0, "a node no longer reports a full disk or log"),
         }
-        self.any.store(!reports.is_empty(), Ordering::Relaxed);
     }
 
     /// The nodes that report `full` or worse: with `Full::Disk`, full logs count too.
     pub fn nodes(&self, full: Full) -> Vec<NodeId> {
-        if !self.any.load(Ordering::Relaxed) {
-            return Vec::new();
-        }
-        let reports = self.reports.lock();
-        let valid =
-            reports.iter().filter(|(_, (at, on))| *on >= full && at.elapsed() < REPORT_LIFETIME);
-        valid.map(|(node, _)| *node).collect()
+        self.0.valid().into_iter().filter(|(_, on)| *on >= full).map(|(node, _)| node).collect()
     }
 
     /// Whether a node reports a nearly full disk, and no full log.
@@ -103,10 +79,13 @@ impl FullNodes {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use stator_consensus::{Member, ReplicaId};
 
     use super::Full::{Disk, Log};
     use super::*;
+    use crate::peers::reports::REPORT_LIFETIME;
 
     fn members(count: u64) -> impl FnOnce() -> Arc<Configuration> {
         let member = |id| Member { replica: ReplicaId(id), node: NodeId(id) };

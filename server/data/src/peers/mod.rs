@@ -22,6 +22,7 @@ mod methods;
 mod peer;
 pub mod probe;
 mod queue;
+mod reports;
 mod round_trips;
 pub mod runs;
 pub mod tickets;

@@ -1,17 +1,12 @@
 //! The rates at which nodes accept writes while their merges lag (R89). Each batch of messages
 //! carries that of its sender, and [`throttling`](crate::throttling) keeps to them.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
-use stator_consensus::NodeId;
-use stator_model::sync::Mutex;
+use stator_consensus::{Configuration, NodeId};
 use stator_proto::peer::v1::{MessageBatch, MessageClass};
-use stator_replicas::Replica;
-use tokio::time::Instant;
 
-use super::full_nodes::REPORT_LIFETIME;
+use super::reports::Reports;
 
 /// Returns the bytes per second that each writing node may write to this one.
 pub(crate) trait OwnLimit: Send + Sync {
@@ -21,12 +16,9 @@ pub(crate) trait OwnLimit: Send + Sync {
 #[derive(Default)]
 pub struct WriteLimits {
     pub(crate) own: OnceLock<Weak<dyn OwnLimit>>,
-    /// The last limit of each node, and when it arrived.
-    reports: Mutex<BTreeMap<NodeId, (Instant, u64)>>,
-    /// False while `reports` is empty, so that writes can skip its lock.
-    any: AtomicBool,
-    /// When each node last sent entries, while this node had a limit.
-    writers: Mutex<BTreeMap<NodeId, Instant>>,
+    limits: Reports<u64>,
+    /// The nodes that have sent entries while this node had a limit.
+    writers: Reports<()>,
 }
 
 impl WriteLimits {
@@ -36,9 +28,7 @@ impl WriteLimits {
 
     /// The number of other nodes that share this node's limit.
     pub(crate) fn writer_count(&self) -> u64 {
-        let mut writers = self.writers.lock();
-        writers.retain(|_, at| at.elapsed() < REPORT_LIFETIME);
-        writers.len() as u64
+        self.writers.valid().len() as u64
     }
 
     /// Records the limit in a node's batch, and whether that node writes to this one.
@@ -46,24 +36,46 @@ impl WriteLimits {
         let has_entries =
             batch.messages.iter().any(|it| it.message_class() == MessageClass::Entries);
         if has_entries && self.own().is_some() {
-            self.writers.lock().insert(node, Instant::now());
+            self.writers.set(node, Some(()));
         }
-        let limit = batch.write_limit;
-        if limit.is_none() && !self.any.load(Ordering::Relaxed) {
-            return;
-        }
-        let mut reports = self.reports.lock();
-        reports.retain(|from, (at, _)| *from != node && at.elapsed() < REPORT_LIFETIME);
-        reports.extend(limit.map(|limit| (node, (Instant::now(), limit))));
-        self.any.store(!reports.is_empty(), Ordering::Relaxed);
+        self.limits.set(node, batch.write_limit);
+    }
+
+    /// Forgets a node whose stream of messages has ended.
+    pub fn clear(&self, node: NodeId) {
+        self.writers.set(node, None);
+        self.limits.set(node, None);
     }
 
     /// The lowest limit of the other voters of a partition.
-    pub(crate) fn of_voters(&self, replica: &Replica) -> Option<u64> {
-        if !self.any.load(Ordering::Relaxed) {
-            return None;
+    pub(crate) fn of_voters(&self, members: impl FnOnce() -> Arc<Configuration>) -> Option<u64> {
+        let limits = Some(self.limits.valid()).filter(|limits| !limits.is_empty())?;
+        let members = members();
+        let is_voter = |node| members.voters().any(|voter| voter.node == node);
+        limits.into_iter().filter(|(node, _)| is_voter(*node)).map(|(_, limit)| limit).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_consensus::{Member, ReplicaId};
+
+    use super::*;
+    use crate::peers::reports::REPORT_LIFETIME;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_limit_of_a_voter_ends_when_it_fails() {
+        let limits = WriteLimits::default();
+        for (node, limit) in [(2, 200), (3, 300), (4, 100)] {
+            let batch = MessageBatch { write_limit: Some(limit), ..MessageBatch::default() };
+            limits.update(NodeId(node), &batch);
         }
-        let (configuration, reports) = (replica.configuration(), self.reports.lock());
-        configuration.voters().filter_map(|voter| Some(reports.get(&voter.node)?.1)).min()
+        let member = |id| Member { replica: ReplicaId(id), node: NodeId(id) };
+        let lowest = || limits.of_voters(|| Configuration::founding((1..=3).map(member)).into());
+        assert_eq!(lowest(), Some(200));
+        limits.clear(NodeId(2));
+        assert_eq!(lowest(), Some(300));
+        tokio::time::advance(REPORT_LIFETIME).await;
+        assert_eq!(lowest(), None);
     }
 }

@@ -84,6 +84,7 @@ impl PeerService {
                 }
             }
             receiver.peers.full.update(from, None);
+            receiver.peers.write_limits.clear(from);
             // Dropping the sender ends the response stream, and so the whole call.
             drop(end);
         });
