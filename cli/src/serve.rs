@@ -124,7 +124,7 @@ pub(crate) async fn run(mut serve: Serve) -> Result<(), Failure> {
     if let Some(limit) = extra.memory_limit {
         tracing::info!(target: LOG_TARGET, %limit, memory = %config.memory, "the process has a memory limit");
     } else {
-        tracing::info!(target: LOG_TARGET, memory = %config.memory, "the node uses up to this much memory: --memory changes it");
+        tracing::info!(target: LOG_TARGET, memory = %config.memory, "the node uses up to this much memory, besides vector indexes: --memory changes it");
     }
     if let Some(dir) = serve.delayed_cluster.take() {
         super::cluster::delay_connections(dir, config.zone.clone());

@@ -6,7 +6,7 @@
 //! The error of a batch does not name the item. So each change is checked here, and one that only
 //! the database can judge is sent alone.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +17,12 @@ use stator_client::TableDescription;
 use stator_client::api::WriteRequest;
 use stator_files::{Change as Kind, Record};
 use stator_model::EncodedItem;
+use stator_model::backoff::Backoff;
 use stator_model::error::ErrorCode;
 use stator_model::key::Key;
 use stator_model::schema::KeySchema;
 use stator_proto::json::item_to_dynamodb_json;
+use tokio::time::Instant;
 
 use super::repeats::Repeats;
 use super::skipped::Skipped;
@@ -30,9 +32,10 @@ use crate::key_advice;
 use crate::output::{Failure, note};
 use crate::table::describe;
 
-/// How long a batch is repeated while the database is overloaded, as during a long merge.
+/// How long a batch is repeated while the database accepts none of it, as during a long merge.
 const OVERLOAD_PATIENCE: Duration = Duration::from_secs(300);
-const OVERLOAD_PAUSE: Duration = Duration::from_millis(250);
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// The maximum number of items in one batch.
 const BATCH: usize = stator_model::limits::BATCH_WRITE_REQUESTS_MAX;
 /// Batches that are in flight at once.
@@ -225,15 +228,22 @@ impl<'a> Rounds<'a> {
 
     /// Sends a batch. Returns the reason if the database finds it invalid.
     async fn send(&self, batch: &[Pending]) -> Result<Option<Refusal>, Failure> {
-        let mut requests: Vec<_> = batch.iter().map(|pending| pending.request.clone()).collect();
-        let begun = tokio::time::Instant::now();
+        let requests = batch.iter().map(|pending| pending.request.clone()).collect();
+        let mut left = BTreeMap::from([(self.table.table_name.clone(), requests)]);
+        let count = |writes: &BTreeMap<_, Vec<_>>| writes.values().map(Vec::len).sum::<usize>();
+        let (mut last_progress, mut backoff) = (Instant::now(), Backoff::new(PAUSE_MIN, PAUSE_MAX));
         loop {
-            let written =
-                self.connection.client.write_all(&self.table.table_name, requests.clone());
-            let (written, may_retry) = (written.await, begun.elapsed() < OVERLOAD_PATIENCE);
-            match written {
-                Ok(left) if left.is_empty() => return Ok(None),
-                Ok(left) if may_retry => requests = left,
+            // `write_all` would not say which items it has written before an error.
+            let request = self.connection.client.batch_write_item().set_request_items(left.clone());
+            let (written, may_retry) =
+                (request.send().await, last_progress.elapsed() < OVERLOAD_PATIENCE);
+            match written.map(|answer| answer.unprocessed_items) {
+                Ok(unprocessed) if count(&unprocessed) == 0 => return Ok(None),
+                Ok(unprocessed) if count(&unprocessed) < count(&left) => {
+                    (left, last_progress) = (unprocessed, Instant::now());
+                    backoff.reset();
+                }
+                Ok(_) if may_retry => {}
                 Ok(_) => {
                     return Err(Failure::refused(
                         "the database accepts no more writes at the moment",
@@ -245,7 +255,7 @@ impl<'a> Rounds<'a> {
                 }
                 Err(error) => return Err(self.connection.failure(error)),
             }
-            tokio::time::sleep(OVERLOAD_PAUSE).await;
+            tokio::time::sleep(backoff.next_pause()).await;
         }
     }
 }

@@ -38,14 +38,23 @@ pub const FINISH_LINGER: Duration = Duration::from_millis(25);
 
 impl Service {
     /// Submits a write to a replica on this node, which evaluates and replicates it, and waits for
-    /// the outcome. The write first waits for locks (R51), and for a split (R63).
+    /// the outcome. The write first waits for merges (R89), for locks (R51), and for a split (R63).
     pub fn write_here<'a>(
         &'a self,
         replica: &'a Replica,
         request: PartitionRequest,
         cx: &'a CallContext,
     ) -> impl Future<Output = Attempt<PartitionOutcome>> {
-        self.submit_here(replica, request, cx).then(move |attempt| match attempt {
+        let time_left = || cx.left(self.clock.monotonic_ns());
+        let submitted = match self.admission.pace_write(replica, &request, time_left) {
+            Ok(None) => Either::Left(self.submit_here(replica, request, cx)),
+            Ok(Some(pause)) => {
+                let submit = move |()| self.submit_here(replica, request, cx);
+                Either::Right(tokio::time::sleep(pause).then(submit).boxed())
+            }
+            Err(error) => Either::Right(ready(Attempt::Done(Err(error))).boxed()),
+        };
+        submitted.then(move |attempt| match attempt {
             Attempt::Done(Ok(
                 locked @ (PartitionOutcome::Locked { .. } | PartitionOutcome::Held(_)),
             )) => {
@@ -71,13 +80,6 @@ impl Service {
         }
         if let Err(error) = self.admission.admit_write(replica, &request) {
             return Attempt::Done(Err(error));
-        }
-        let pause = match self.admission.pace_write(replica, &request, cx) {
-            Ok(pause) => pause.map(|pause| Box::pin(tokio::time::sleep(pause))),
-            Err(error) => return Attempt::Done(Err(error)),
-        };
-        if let Some(pause) = pause {
-            pause.await;
         }
         if LoadMeter::selects(cx.arrived_ns) {
             self.replicas.load.sample(group, request.keys().into_iter().map(Key::hash));

@@ -1,14 +1,17 @@
 //! Leaders slow bulk writes down while the merges of a node lag.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
-use stator_model::api::{BatchWriteItem, PutItem, WriteRequest};
-use stator_model::{AttributeValue, EncodedItem, ErrorKind};
+use stator_model::api::{
+    BatchWriteItem, PutItem, TransactAction, TransactWriteItems, WriteRequest,
+};
+use stator_model::{AttributeValue, EncodedItem, ErrorKind, Request};
 use stator_server::Node;
 use stator_test_support::faults::FaultFile;
 use stator_test_support::process::Database;
-use stator_test_support::wait::until;
+use stator_test_support::wait::{PATIENCE, until};
 
 use super::unresponsive_node::{key, leader};
 use crate::in_process::{Cluster, call_patiently, get, put};
@@ -20,12 +23,20 @@ fn item(id: &str, bytes: usize) -> EncodedItem {
     EncodedItem::encode(&item)
 }
 
+fn put_of(id: &str, bytes: usize) -> PutItem {
+    PutItem { table_name: "music".into(), item: item(id, bytes), ..Default::default() }
+}
+
+async fn is_throttled(node: &Node, request: impl Into<Request>) -> bool {
+    let answer = call_patiently(node, request).await;
+    answer.inspect_err(|error| assert_eq!(error.kind(), ErrorKind::Throttling, "{error}")).is_err()
+}
+
 /// Writes a batch of 300 KB. Returns whether it was throttled.
 async fn is_batch_throttled(node: &Node, id: &str) -> bool {
     let writes = vec![WriteRequest::Put(item(id, 300_000))];
     let request_items = [("music".to_owned(), writes)].into();
-    let answer = call_patiently(node, BatchWriteItem { request_items, ..Default::default() }).await;
-    answer.inspect_err(|error| assert_eq!(error.kind(), ErrorKind::Throttling, "{error}")).is_err()
+    is_throttled(node, BatchWriteItem { request_items, ..Default::default() }).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -40,9 +51,10 @@ async fn the_limit_of_any_voter_throttles_a_bulk_load_and_no_small_write() {
     cluster.create_table("music").await;
     let node = cluster.node(0);
     put(&node, "music", "small", "0").await;
-    let leader = leader(&cluster).await;
     let mut id = 0;
-    for lagging in [(leader + 1) % 3, leader] {
+    for behind_leader in [1, 0] {
+        let first_leader = leader(&cluster).await;
+        let lagging = (first_leader + behind_leader) % 3;
         files[lagging].set("write_limit = 50000");
         until("a throttled batch", async || {
             id += 1;
@@ -50,17 +62,15 @@ async fn the_limit_of_any_voter_throttles_a_bulk_load_and_no_small_write() {
         })
         .await;
         assert_eq!(get(&node, "music", &id.to_string()).await, None);
-        let delayed = || metric(&cluster.node(leader), "stator_writes_delayed_total");
+        let delayed = || metric(&cluster.node(first_leader), "stator_writes_delayed_total");
         let (before, begun) = (delayed(), Instant::now());
-        let puts = ["a", "b", "c"].map(|id| {
-            let put =
-                PutItem { table_name: "music".into(), item: item(id, 2_000), ..Default::default() };
-            call_patiently(&node, put)
-        });
+        let puts = ["a", "b", "c"].map(|id| call_patiently(&node, put_of(id, 2_000)));
         try_join_all(puts).await.expect("not throttled");
-        if lagging == leader {
-            assert!(begun.elapsed() > Duration::from_millis(80), "they keep to the rate");
-        } else {
+        let took = begun.elapsed();
+        // On a busy machine, the leadership can move.
+        if lagging == first_leader && lagging == leader(&cluster).await {
+            assert!(took > Duration::from_millis(80), "they keep to the rate");
+        } else if lagging != first_leader {
             assert_eq!(delayed(), before, "small writes ignore the limit of a follower");
         }
         files[lagging].set("");
@@ -71,23 +81,47 @@ async fn the_limit_of_any_voter_throttles_a_bulk_load_and_no_small_write() {
     }
 }
 
+/// Starts one node with a limit of 50 KB a second, and with the table `music`.
+async fn limited_node(dir: &Path) -> Cluster {
+    let faults = FaultFile::in_dir(dir, "write_limit = 50000");
+    let cluster = Cluster::start(1, |config| config.faults = Some(faults.path())).await;
+    cluster.create_table("music").await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_is_throttled_only_before_it_begins() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = limited_node(dir.path()).await;
+    let node = cluster.node(0);
+    assert!(node.upgrade_format(PATIENCE).await);
+    // Each of its steps uses the rate of several seconds.
+    let puts = (0..9).map(|id| TransactAction::Put(put_of(&id.to_string(), 300_000)));
+    let transaction = TransactWriteItems::new(puts.collect());
+    assert!(!is_throttled(&node, transaction.clone()).await);
+    until("a throttled transaction", async || is_throttled(&node, transaction.clone()).await).await;
+    assert!(!is_throttled(&node, put_of("small", 10)).await);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_load_outlasts_a_throttle_that_is_longer_than_its_timeout() {
     let dir = tempfile::tempdir().expect("a directory");
-    let faults = FaultFile::in_dir(dir.path(), "write_limit = 50000");
-    let cluster = Cluster::start(1, |config| config.faults = Some(faults.path())).await;
-    cluster.create_table("music").await;
+    let cluster = limited_node(dir.path()).await;
     let node = cluster.node(0);
-    assert!(!is_batch_throttled(&node, "first").await);
+    // The items of one batch, in several partitions. Each holds up the next one for four seconds.
+    let (ids, value) = (["a", "b", "c"], "x".repeat(200_000));
+    let input = ids.map(|id| format!(r#"{{"id": "{id}", "value": "{value}"}}"#)).join("\n");
     let load = ["load", "music", "-", "--timeout", "2"];
-    let (database, input) = (Database::at(cluster.endpoint(0)), r#"{"id": "a", "value": "1"}"#);
+    let database = Database::at(cluster.endpoint(0));
     let mut loaded = None;
     // A busy machine can exceed that timeout.
     until("an answer", async || {
-        let result = loaded.insert(database.run_with(&load, input));
+        let result = loaded.insert(database.run_with(&load, &input));
         !matches!(result.code, Some(3 | 4)) || result.err.contains("overloaded")
     })
     .await;
     loaded.expect("it has run").ok();
-    assert_eq!(get(&node, "music", "a").await.as_deref(), Some("1"));
+    for id in ids {
+        assert!(get(&node, "music", id).await.is_some_and(|it| it == value), "{id}");
+    }
 }

@@ -159,7 +159,15 @@ impl Service {
                 Call::Run(it) => it.token.clone().map(|token| (it.home.place.hash, token)),
                 _ => None,
             };
-            let served = async { self.transactions()?.serve(replica, call, cx.deadline_ns).await };
+            let served = async {
+                let time_left = || cx.left(self.clock.monotonic_ns());
+                if let Call::Run(run) = &call
+                    && let Some(pause) = self.admission.pace_transaction(replica, run, time_left)?
+                {
+                    tokio::time::sleep(pause).await;
+                }
+                self.transactions()?.serve(replica, call, cx.deadline_ns).await
+            };
             let served = served.await;
             if let Some((trace, begun_ns)) = traced {
                 trace.stage("transaction", begun_ns, self.clock.monotonic_ns());
@@ -196,6 +204,7 @@ impl TransactionService for Service {
             if commits_locks {
                 self.faults.before_commit();
             }
+            self.admission.count_step(replica, &request);
             match self.submit_here(replica, request, &self.context_until(deadline_ns)).await {
                 Attempt::Done(result) => {
                     let mut outcome = result?;
