@@ -102,9 +102,10 @@ impl MergePace {
         merged
     }
 
-    /// Whether a merge may be syncing under the lock of the tree, for which a commit would wait.
+    /// Whether a merge, or a caller that waits for it to drop files, may be syncing under the lock
+    /// of the tree. A commit would wait for that.
     pub(super) fn is_installing(&self) -> bool {
-        self.installing.load(Ordering::Relaxed) > 0
+        self.installing.load(Ordering::Relaxed) > 0 || self.waiting.load(Ordering::Relaxed) > 0
     }
 
     /// Lets the merges run at full speed while `wait` runs.

@@ -231,6 +231,7 @@ impl OpenDatabase {
     pub(super) fn has_room(&self) -> bool {
         self.had_room.load(Ordering::Relaxed)
             && !self.merger.pace().is_installing()
+            && self.db.active_compactions() == 0
             && self.commits.try_lock().is_some()
     }
 

@@ -10,7 +10,7 @@
 //! | `AbstractTree::get_version_history_lock` | dropping old versions of the tree |
 //! | `Memtable::{id, get, items}`, `Table::{get, range}`, the hash of filters, `Tree::create_internal_range` | `view.rs`, `scan.rs` |
 //! | `Keyspace::rotate_memtable` | memtables of the configured size |
-//! | `Database::{write_buffer_size, active_compactions}` | memory, and disk space for merges |
+//! | `Database::{write_buffer_size, active_compactions}` | memory, disk space for merges, and whether a commit would wait |
 //! | `Keyspace::{config, id}`, the fields of `KeyspaceCreateOptions` | `stored_options.rs` |
 //! | `Database::supervisor`, `Tree::table_id_counter` | the functions below |
 //! | `lsm_tree::compaction`, `InternalValue` | `compaction_pace.rs`, counting tombstones |

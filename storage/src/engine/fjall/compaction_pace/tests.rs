@@ -121,6 +121,23 @@ fn start_merge(engine: &FjallEngine, items: u16) -> Arc<MergePace> {
     pace
 }
 
+#[test]
+fn a_merge_counts_as_installing_only_while_it_needs_the_lock_of_the_tree() {
+    let (engine, _dir) = engine();
+    let pace = start_merge(&engine, 400);
+    assert!(!pace.is_installing(), "it pauses");
+    let open = engine.slot.get().unwrap();
+    let tree_lock = {
+        // Without writes, the merge needs no lock to compute its rate.
+        let mut writes = pace.writes();
+        *writes = WriteRate::new(now());
+        open.keyspace.tree.get_version_history_lock()
+    };
+    until("the end of the merge", || pace.is_installing());
+    drop(tree_lock);
+    until("the installation", || first_files(&open) == 0 && !pace.is_installing());
+}
+
 /// Calls `wait` during a merge whose pauses would add up to about seven seconds.
 fn assert_hurries(wait: impl FnOnce(FjallEngine)) {
     let (engine, _dir) = engine();
