@@ -145,13 +145,14 @@ impl SnapshotStream<'_> {
         }))
     }
 
-    /// Opens a separate connection, so that the snapshot does not delay other messages.
-    async fn client(&self, to_node: NodeId) -> Result<Client, String> {
+    /// Opens a separate connection, so that the snapshot does not delay other messages. The
+    /// receiver has only a few large windows, so a connection without data asks for none.
+    async fn client(&self, to_node: NodeId, has_data: bool) -> Result<Client, String> {
         let peers = self.sender.peers.as_ref().ok_or("this node has no peers")?;
         let address =
             peers.connect_address(to_node).ok_or("the receiver's address is not known")?;
-        let (round_trip, format) =
-            (peers.round_trip(to_node), self.sender.catalog.written_format());
+        let round_trip = if has_data { peers.round_trip(to_node) } else { Duration::ZERO };
+        let format = self.sender.catalog.written_format();
         let connecting = distant::connect(&address, &peers.dialer, round_trip, format);
         Ok(peers.client_on(to_node, connecting.await?))
     }
@@ -162,7 +163,7 @@ impl SnapshotStream<'_> {
         to_node: NodeId,
         header: &wire::SnapshotFrame,
     ) -> Result<wire::SnapshotReceipt, String> {
-        let client = self.client(to_node).await?;
+        let client = self.client(to_node, false).await?;
         let asked = client.send_snapshot(tokio_stream::once(header.clone()));
         receipt(timeout(RECEIPT_TIMEOUT, asked).await)
     }
@@ -176,7 +177,7 @@ impl SnapshotStream<'_> {
         header: &wire::SnapshotFrame,
         from: u64,
     ) -> Result<wire::SnapshotReceipt, String> {
-        let client = self.client(to_node).await?;
+        let client = self.client(to_node, true).await?;
         let (frames, outgoing) = mpsc::channel(FRAMES_MAX);
         let call = client.send_snapshot(ReceiverStream::new(outgoing));
         let feed = self.feed(source, turn, frames, header, from);

@@ -49,6 +49,9 @@ pub(super) struct Connection {
     _window: Option<OwnedSemaphorePermit>,
 }
 
+/// A node grants one large window for so many bytes of its memory.
+const MEMORY_PER_WINDOW: u64 = 16 * super::SNAPSHOT_WINDOW as u64;
+
 pub(super) type Connections = ReceiverStream<io::Result<Connection>>;
 
 /// The HTTP/2 connections, by the size of their flow-control windows.
@@ -86,7 +89,8 @@ pub(super) fn connections(
     limits: Arc<ConnectionLimits>,
     options: HttpOptions,
 ) -> (Http2Connections, JoinHandle<()>) {
-    let windows = Arc::new(Semaphore::new(snapshots::STREAMS_MAX));
+    let windows = (node.config.memory.bytes() / MEMORY_PER_WINDOW) as usize;
+    let windows = Arc::new(Semaphore::new(windows.clamp(1, snapshots::STREAMS_MAX)));
     let (ordinary, ordinary_receiver) = mpsc::channel(1);
     let (snapshots, snapshot_receiver) = mpsc::channel(1);
     let queues = Http2Queues { ordinary, snapshots, windows };
