@@ -26,6 +26,8 @@
 
 pub mod api;
 #[doc(hidden)]
+pub mod arrivals;
+#[doc(hidden)]
 pub mod backoff;
 pub mod capacity;
 pub mod codec;

@@ -304,6 +304,14 @@ impl Replicas {
         }
     }
 
+    /// Like [`Self::send_to_hosts`], but wakes none. Call [`Self::run_hosts`] afterwards.
+    #[doc(hidden)]
+    pub fn leave_for_hosts(&self, event: impl Fn() -> HostEvent) {
+        for host in self.hosts.read().iter() {
+            host.leave(event());
+        }
+    }
+
     /// Runs or wakes the hosts that have waiting events.
     pub fn run_hosts(&self) {
         for host in self.hosts.read().iter() {

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use bytes::BytesMut;
 use stator_machine::net::TcpStream;
 use stator_machine::socket::{Dialer, ReadHalf, Socket, WriteHalf};
 use stator_model::Request;
+use stator_model::arrivals::Arrivals;
 use stator_model::sync::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Notify, oneshot};
@@ -87,6 +89,10 @@ struct Shared {
     write_ready: Notify,
     /// Notified when the first call becomes pending.
     call_pending: Notify,
+    opened: Instant,
+    arrivals: Arrivals,
+    /// Whether the last call has closely followed others.
+    is_busy: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -284,8 +290,16 @@ impl Lane {
             return Err(io::ErrorKind::InvalidData.into());
         }
         let (state, write_ready, call_pending) = Default::default();
-        let shared =
-            Arc::new(Shared { calls_max, reply_bytes_max, state, write_ready, call_pending });
+        let shared = Arc::new(Shared {
+            calls_max,
+            reply_bytes_max,
+            state,
+            write_ready,
+            call_pending,
+            opened: Instant::now(),
+            arrivals: Arrivals::default(),
+            is_busy: AtomicBool::new(false),
+        });
         let close_on_drop = CloseOnDrop(shared.clone());
         let (read, write) = stream.into_split();
         tokio::spawn(async move {
@@ -356,6 +370,8 @@ impl Lane {
         let call = PendingCall { answer, reads: effect == Effect::Read };
         let Some(number) = self.shared.enqueue(call, put)? else { return Ok(None) };
         let guard = PendingCallGuard { shared: &self.shared, number };
+        let is_busy = self.shared.arrivals.record(self.shared.opened.elapsed().as_nanos() as u64);
+        self.shared.is_busy.store(is_busy, Ordering::Relaxed);
         self.shared.write_ready.notify_one();
         let answer = answered.await;
         // The call has left `pending`, so the lock need not be taken again.
@@ -376,7 +392,10 @@ async fn send(shared: &Shared, mut stream: WriteHalf) -> io::Result<()> {
     let mut calls = BytesMut::new();
     loop {
         shared.write_ready.notified().await;
-        yield_now().await;
+        if shared.is_busy.load(Ordering::Relaxed) {
+            // Let other tasks add their calls.
+            yield_now().await;
+        }
         if !shared.take_unsent(&mut calls) {
             return Ok(());
         }

@@ -215,15 +215,17 @@ impl Service {
 
     /// Runs a sleeping host on this thread. The thread also writes the log, if it may block or the
     /// log is in memory.
-    async fn run_host(&self, replica: &Replica) {
-        // Requests that have arrived together share a turn. The writes of the catalog follow each
-        // other, and in memory they have no sync to share.
-        if !(self.is_in_memory && replica.spec.group == CATALOG_GROUP) {
+    async fn run_host(&self, replica: &Replica, is_busy: bool) {
+        let writes_log = self.is_in_memory || may_block();
+        // Requests that have arrived together share a turn. A thread that writes the log itself
+        // would never seem busy. The writes of the catalog follow each other, and in memory they
+        // have no sync to share.
+        if (is_busy || writes_log) && !(self.is_in_memory && replica.spec.group == CATALOG_GROUP) {
             let if_cancelled = RingOnDrop(&replica.host);
             tokio::task::yield_now().await;
             std::mem::forget(if_cancelled);
         }
-        if self.is_in_memory || may_block() {
+        if writes_log {
             self.log.write_on_this_thread(|| replica.host.run());
         } else {
             replica.host.run();
@@ -261,8 +263,9 @@ impl Service {
             one_turn::collect(&replica.host, event);
         } else {
             replica.release_deferred();
+            let is_busy = self.arrivals.record(self.clock.monotonic_ns());
             match replica.host.try_leave(event) {
-                Ok(true) => self.run_host(replica).await,
+                Ok(true) => self.run_host(replica, is_busy).await,
                 Ok(false) => {}
                 Err(Refused::Full(_)) => {
                     replica.host.ring();

@@ -42,6 +42,7 @@ use std::time::Duration;
 
 use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::NodeId;
+use stator_model::arrivals::Arrivals;
 use stator_replicas::archive::Archives;
 use stator_replicas::disk_space::DiskSpace;
 use stator_replicas::feeds::FeedProgress;
@@ -84,6 +85,8 @@ pub struct Service {
     executor: Arc<dyn Executor>,
     /// Whether the engine and the log are in memory, so that no thread waits for a disk.
     is_in_memory: bool,
+    /// The requests for the host.
+    arrivals: Arrivals,
     pub replicas: Arc<Replicas>,
     pub(crate) disk_space: Arc<DiskSpace>,
     pub catalog: Arc<Catalog>,
@@ -155,6 +158,7 @@ impl Service {
                 log: resources.log.clone(),
                 executor: resources.runtime.executor.clone(),
                 is_in_memory: context.is_in_memory,
+                arrivals: Arrivals::default(),
                 replicas: resources.replicas.clone(),
                 disk_space: resources.disk_space.clone(),
                 catalog: context.catalog,

@@ -15,6 +15,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::task::AtomicWaker;
+use stator_model::arrivals::Arrivals;
 use stator_model::sync::Mutex;
 use stator_server_control::membership::joining::NODES_MAX;
 use stator_server_data::identity::{Origin, Transport};
@@ -49,6 +50,8 @@ pub struct ConnectionLimits {
     waiting: Mutex<VecDeque<Weak<ConnectionState>>>,
     requests: Arc<RequestBudget>,
     answers: Arc<AnswerBudget>,
+    /// The plain HTTP requests of all connections.
+    arrivals: Arrivals,
     metrics: Arc<Metrics>,
 }
 
@@ -87,6 +90,7 @@ impl ConnectionLimits {
             metrics: requests.metrics.clone(),
             requests,
             answers,
+            arrivals: Arrivals::default(),
         })
     }
 
@@ -138,6 +142,10 @@ impl ConnectionLimits {
 }
 
 impl ConnectionState {
+    pub(super) fn arrivals(&self) -> &Arrivals {
+        &self.limits.arrivals
+    }
+
     /// The connection on which a call has arrived.
     pub(super) fn of_call(extensions: &Extensions) -> Result<&Arc<Self>, Status> {
         extensions.get().ok_or_else(|| Status::internal("the request belongs to no connection"))

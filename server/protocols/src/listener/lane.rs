@@ -16,7 +16,6 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use futures::StreamExt;
 use futures::future::{FutureExt, poll_fn};
 use futures::stream::FuturesUnordered;
 use stator_machine::socket::Socket;
@@ -32,6 +31,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, interval_at, sleep};
 
 use super::answers::Reservation;
+use super::batching::poll_next_quietly;
 use super::budget::ArrivingCall;
 use super::client::{processing_time, reserve_answer};
 use super::connections::ConnectionState;
@@ -157,7 +157,7 @@ async fn answer_all<S: LaneService>(service: &S, lane_conn: &mut LaneConnection)
             }
             let begun = Instant::now();
             let mut is_long = false;
-            while !is_long && let Poll::Ready(Some(answered)) = calls.poll_next_unpin(cx) {
+            while !is_long && let Poll::Ready(Some(answered)) = poll_next_quietly(&mut calls, cx) {
                 lane_conn.put::<S>(entry, answered);
                 made_progress = true;
                 is_long = begun.elapsed() > TURN;

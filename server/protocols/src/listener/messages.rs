@@ -76,14 +76,14 @@ impl MessageReceiver {
         for message in batch.messages {
             take(node, *from, message);
         }
-        // Run the hosts only after queuing all messages, so that each host processes them in one
-        // turn.
-        node.resources.replicas.run_hosts();
-        // Hosts count silence in ticks, so it is enough to wake them once per tick.
+        // Hosts count silence in ticks, so one ping per tick is enough.
         if is_due {
             self.pinged_ns = now_ns;
-            node.resources.replicas.send_to_hosts(|| Event::Ping(*from));
+            node.resources.replicas.leave_for_hosts(|| Event::Ping(*from));
         }
+        // Run the hosts only after queuing all events, so that each host processes them in one
+        // turn.
+        node.resources.replicas.run_hosts();
         // If the hosts cannot keep up, read no more. The messages then wait at the sender, which
         // has a bounded queue.
         while node.resources.replicas.is_flooded() && !node.state.is_stopping() {

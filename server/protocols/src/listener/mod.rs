@@ -4,6 +4,7 @@
 mod admin;
 mod admission;
 pub mod answers;
+mod batching;
 pub mod budget;
 pub mod client;
 pub mod connections;

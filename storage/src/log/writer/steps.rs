@@ -81,6 +81,11 @@ impl LogWriter {
 
     /// Does the next step.
     pub fn step(&mut self) -> WriterStep {
+        self.step_with(|| ())
+    }
+
+    /// Like [`LogWriter::step`]. If the step ends a write, it calls `before_callbacks`.
+    pub(super) fn step_with(&mut self, before_callbacks: impl FnOnce()) -> WriterStep {
         let Some((write, done)) = &mut self.write else {
             return self.begin(None);
         };
@@ -95,6 +100,7 @@ impl LogWriter {
         if result.is_ok() && *done < write.ops.len() {
             return WriterStep::Worked;
         }
+        before_callbacks();
         self.end(result)
     }
 

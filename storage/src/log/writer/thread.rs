@@ -104,14 +104,20 @@ impl WriterLoop {
             _ if self.writer.writing().is_none() => return Round::Worked,
             _ => {}
         }
-        if self.is_disk_fast() {
+        let is_disk_fast = self.is_disk_fast();
+        if is_disk_fast {
             self.user.hold();
         } else {
             self.user.release();
         }
         let (begun, mut end) = (now(), WriterStep::Worked);
         while self.writer.writing().is_some() {
-            end = self.writer.step();
+            // The user may have been busy at first: a leader stages a batch before it sends it.
+            end = self.writer.step_with(|| {
+                if is_disk_fast {
+                    self.user.hold();
+                }
+            });
         }
         self.write_time = (self.write_time * 7 + begun.elapsed()) / 8;
         // A lone caller gets its answer at the end of this step, so its next batch does not count

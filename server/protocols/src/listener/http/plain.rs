@@ -25,6 +25,7 @@ use super::call::{Answer, Exchange, json_type};
 use super::connection::IDLE_AFTER;
 use super::other_services::OtherService;
 use super::signer::{LastSigner, is_open};
+use crate::listener::batching::yield_if;
 use crate::listener::budget::ArrivingCall;
 use crate::listener::connections::ConnectionState;
 use crate::listener::date::DateCache;
@@ -159,13 +160,14 @@ impl Served<'_> {
                 }
                 Parsed::Plain(plain) if plain.body.end > input.len() => plain.body.end,
                 Parsed::Plain(plain) => {
-                    yield_turn().await;
+                    let is_busy = self.conn.arrivals().record(self.entry.clock().monotonic_ns());
+                    yield_if(is_busy).await;
                     (deadline, reserved) = (None, None);
                     let mut answer = self.answer(&plain, &input[plain.body.clone()]).await;
                     let end = plain.body.end;
                     input.drain(..end);
                     input.shrink_to(BUFFER_BYTES);
-                    yield_turn().await;
+                    yield_if(is_busy).await;
                     let is_last = self.entry.state().is_stopped();
                     self.write(&mut answer, is_last).await?;
                     if is_last {
@@ -262,21 +264,6 @@ impl Served<'_> {
         }
         self.connection.flush().await
     }
-}
-
-/// Moves the task behind the others that are ready. A busy node then receives many requests, serves
-/// them, and sends their answers in three batches, so the code of each step stays in the processor's
-/// caches. tokio's `yield_now` gains less, because it also polls for IO.
-async fn yield_turn() {
-    let mut has_yielded = false;
-    poll_fn(|cx| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }
 
 /// Replaces `output` with the status line and the headers of an answer.

@@ -70,6 +70,8 @@ fn a_write_of_a_panicking_caller_does_not_stop_the_log() {
 
 /// Reports when it is released after a hold.
 struct User {
+    /// Whether the user is still busy, so that the next hold fails.
+    is_busy: bool,
     is_held: bool,
     has_stepped: Arc<AtomicBool>,
     released: Sender<()>,
@@ -77,13 +79,14 @@ struct User {
 
 impl LogUser for User {
     fn hold(&mut self) {
-        self.is_held = true;
+        self.is_held |= !std::mem::take(&mut self.is_busy);
     }
     fn step(&mut self) -> bool {
         self.has_stepped.fetch_or(self.is_held, Ordering::SeqCst);
         false
     }
     fn release(&mut self) {
+        self.is_busy = true;
         if std::mem::take(&mut self.is_held) {
             let _ = self.released.send(());
         }
@@ -91,10 +94,15 @@ impl LogUser for User {
 }
 
 #[test]
-fn the_user_runs_after_a_write_and_is_released_when_the_log_is_idle() {
+fn a_user_that_was_busy_runs_after_the_write_and_is_released_when_the_log_is_idle() {
     let (log, (done, _threads), (release, released)) = (open(), channel(), channel());
     let has_stepped = Arc::<AtomicBool>::default();
-    log.set_user(User { is_held: false, has_stepped: has_stepped.clone(), released: release });
+    log.set_user(User {
+        is_busy: true,
+        is_held: false,
+        has_stepped: has_stepped.clone(),
+        released: release,
+    });
     // On a busy machine, the disk counts as slow for some writes, and the user is not held.
     let is_released = |n| {
         append(&log, n, &done);
