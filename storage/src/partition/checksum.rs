@@ -174,13 +174,15 @@ impl Sum {
         while let Some(mut range) = self.left.pop_front() {
             let (mut pair, mut last) = (Vec::new(), Bytes::new());
             reader.scan(&range, Direction::Forward, &mut |key, value| {
-                if let Some(item) = stored_value::open(&key, &value)? {
-                    let size = item.check().map_err(|error| {
-                        let what = error.message().to_owned();
-                        Error::corruption(format!("item {}", hex(&key)), 0, what)
-                    })?;
+                if let Some((item, stored_size)) = stored_value::open(&key, &value)? {
+                    let corrupt =
+                        |what: &str| Error::corruption(format!("item {}", hex(&key)), 0, what);
+                    let size = item.check().map_err(|error| corrupt(error.message()))?.size as u64;
+                    if stored_size.is_some_and(|stored| stored != size) {
+                        return Err(corrupt("its header has a wrong size"));
+                    }
                     self.counted.item_count += 1;
-                    self.counted.size_bytes += size.size as u64;
+                    self.counted.size_bytes += size;
                 }
                 pair.clear();
                 pair.extend_from_slice(&(key.len() as u64).to_be_bytes());

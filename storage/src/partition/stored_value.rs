@@ -16,14 +16,17 @@ use crate::item::StoredItem;
 use crate::key::{EngineKey, hex};
 
 /// Validates a stored value according to its kind of key. Returns the item if the key is an item
-/// key.
+/// key, with the size in its header.
 ///
 /// # Errors
 /// `Error::Corruption` if the value is not what was stored, or if a partition cannot have this key;
 /// `Error::Version` if the value is newer than this code.
-pub(super) fn open(key: &Bytes, value: &Bytes) -> Result<Option<EncodedItem>> {
+pub(super) fn open(key: &Bytes, value: &Bytes) -> Result<Option<(EncodedItem, Option<u64>)>> {
     match EngineKey::decode(key)? {
-        EngineKey::Item { .. } => return StoredItem::open(value, key).map(|it| Some(it.item)),
+        EngineKey::Item { .. } => {
+            let (stored, size) = StoredItem::open_with_size(value.clone(), key)?;
+            return Ok(Some((stored.item, size)));
+        }
         EngineKey::Settings { group } => drop(Settings::decode(group, value)?),
         EngineKey::ChangeLog { group } => drop(ChangeLog::decode(group, value)?),
         EngineKey::Source { .. } => drop(source::decode(key, value)?),

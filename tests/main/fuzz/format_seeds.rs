@@ -93,6 +93,7 @@ pub(super) fn all() -> Vec<Seed> {
     let engine_key = EngineKey::Item { table_id: 7, hash: key.hash(), key: key.bytes().clone() };
     let stamp = Stamp { time: 1 << 40, region: Region::new("eu-1").expect("a name") };
     let stored = StoredItem { stamp, serialized: Some(9), item: encoded.clone() };
+    let sealed = stored.seal(b"fuzz");
     let spec = PartitionSpec {
         group,
         table_id: 7,
@@ -136,7 +137,9 @@ pub(super) fn all() -> Vec<Seed> {
         ("keys", "text-number", key.bytes().to_vec()),
         ("engine_keys", "item", engine_key.encode().to_vec()),
         ("engine_keys", "replica", EngineKey::Replica { group }.encode().to_vec()),
-        ("stored_items", "with-region", stored.seal(b"fuzz").to_vec()),
+        ("stored_items", "with-region", sealed.to_vec()),
+        // The target corrects the checksum.
+        ("stored_items", "with-size", [&[2], &sealed[1..14], &[0, 0, 99], &sealed[14..]].concat()),
         ("specs", "spec", without_checksum(&spec.encode())),
         ("applied_records", "serving", without_checksum(&record.encode(group))),
         ("transaction_records", "lock", without_checksum(&lock(&encoded).seal(b"fuzz"))),

@@ -102,3 +102,20 @@ fn the_checksum_of_a_view_is_calculated_in_steps() {
         );
     }
 }
+
+#[test]
+fn a_wrong_size_in_a_header_is_corruption() {
+    let mut leader = Leader::on_memory();
+    leader.propose_each([put("a", 1, 1)]);
+    leader.apply_all();
+    let (engine, here) = (leader.engine.as_ref(), item_key(7, &key("a", 1)));
+    let stored = StoredItem::open(&engine.get(&here).unwrap().unwrap(), &here).unwrap();
+    let is_corrupt = [0, 1].map(|excess| {
+        let size = stored.item.stored_size().unwrap() as u64 + excess;
+        let mut batch = Batch::default();
+        batch.put(here.clone(), stored.seal_with_size(&here, Some(size)));
+        engine.write(&batch).unwrap();
+        matches!(checksum(engine, &spec()), Err(Error::Corruption { .. }))
+    });
+    assert_eq!(is_corrupt, [false, true]);
+}

@@ -30,7 +30,7 @@ const GLOBAL_INDEX_KEYS_BYTES_MAX: usize = PARTITION_KEY_BYTES_MAX
     + SORT_KEY_BYTES_MAX
     + 2 * INDEX_KEY_ATTRIBUTES_MAX * (4 * KEY_ATTRIBUTE_NAME_BYTES_MAX + 8);
 
-/// Approximate bytes before the item in a stored value. The name of a region may add to it.
+/// Approximate bytes before the item in a stored value. Its size and a region may add to it.
 pub(super) const STORED_HEADER_BYTES: usize = 14;
 /// Approximate bytes that a tombstone adds to an entry besides the item's key.
 pub(super) const TOMBSTONE_WEIGHT_BYTES: usize = entry::WRITE_BYTES + ITEM_PREFIX_BYTES + 20;
