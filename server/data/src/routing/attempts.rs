@@ -126,9 +126,9 @@ impl Candidates {
     }
 
     /// Records the leader that the last answer named, and whether to try it even if it was silent.
-    pub const fn set_named(&mut self, leader: Option<NodeId>, may_retry: bool) {
+    pub fn set_named(&mut self, leader: Option<NodeId>, may_retry: bool) {
         self.named = leader;
-        if may_retry {
+        if may_retry && self.silent == leader {
             self.silent = None;
         }
     }
