@@ -1,8 +1,9 @@
 //! The calling side of a [lane](super), for clients and for nodes that forward requests.
 //!
 //! Callers append their calls to a shared buffer and wait. One task owns the connection: it writes
-//! the whole buffer at once, and distributes the answers. Before each write, it yields to callers
-//! that have just received an answer, so that their next calls are sent together.
+//! the whole buffer at once, and distributes the answers. While calls follow each other closely, it
+//! yields before each write to the callers that have just received an answer, so that their next
+//! calls are sent together.
 //!
 //! When the connection ends, some calls were certainly not processed: those that were never
 //! written, and those without an answer when the node closes the lane with a `Goodbye` frame.
@@ -310,7 +311,7 @@ impl Lane {
                 // `Goodbye` that have already arrived.
                 ended = receive(shared, read, silence) => ended.unwrap_or(false),
                 // Exempt the writer from tokio's cooperative budget, which a busy reader could use
-                // up. The writer still yields before each write.
+                // up. The writer still yields while it has many calls.
                 _ = tokio::task::unconstrained(send(shared, write)) => false,
             };
             shared.close(received_goodbye);
@@ -393,7 +394,6 @@ async fn send(shared: &Shared, mut stream: WriteHalf) -> io::Result<()> {
     loop {
         shared.write_ready.notified().await;
         if shared.is_busy.load(Ordering::Relaxed) {
-            // Let other tasks add their calls.
             yield_now().await;
         }
         if !shared.take_unsent(&mut calls) {

@@ -217,9 +217,9 @@ impl Service {
     /// log is in memory.
     async fn run_host(&self, replica: &Replica, is_busy: bool) {
         let writes_log = self.is_in_memory || may_block();
-        // Requests that have arrived together share a turn. A thread that writes the log itself
-        // would never seem busy. The writes of the catalog follow each other, and in memory they
-        // have no sync to share.
+        // Requests that have arrived together share a turn. A thread that writes the log delays
+        // the next request, so it always yields. The writes of the catalog follow each other, and
+        // in memory they have no sync to share.
         if (is_busy || writes_log) && !(self.is_in_memory && replica.spec.group == CATALOG_GROUP) {
             let if_cancelled = RingOnDrop(&replica.host);
             tokio::task::yield_now().await;

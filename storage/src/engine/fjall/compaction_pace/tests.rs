@@ -136,6 +136,7 @@ fn a_merge_counts_as_installing_only_while_it_needs_the_lock_of_the_tree() {
     until("the end of the merge", || pace.is_installing());
     drop(tree_lock);
     until("the installation", || first_files(&open) == 0 && !pace.is_installing());
+    assert!(pace.hurry(|| pace.is_installing()), "the caller may drop files");
 }
 
 /// Calls `wait` during a merge whose pauses would add up to about seven seconds.
