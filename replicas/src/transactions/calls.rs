@@ -41,9 +41,7 @@ impl Work {
     }
 
     /// Whether a commit may change an item.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn writes(&self) -> bool {
+    pub(super) fn writes(&self) -> bool {
         let is_write = |action: &TransactAction| !matches!(action, TransactAction::Check(_));
         matches!(self, Self::Writes { actions, .. } if actions.iter().any(is_write))
     }

@@ -2,28 +2,30 @@
 //!
 //! This node, and each that sends entries to it, gets an equal part of the engine's limit. A leader
 //! divides its part equally among the *flows* that are waiting, so a flow that needs less does not
-//! wait. A flow has the small writes of one table, its large ones, or its transactions.
+//! wait. A flow has the small writes of one table, its large ones, or those of its feeds.
 //!
 //! Large writes also keep to the limits of the partition's other voters. Small ones do not, so that
 //! one slow node does not slow down all requests.
 //!
-//! A transaction waits only before it begins, because its steps may hold locks. They use the rate,
-//! and so delay the next transactions.
+//! A transaction counts as one write of its home. It waits before it begins, because its steps hold
+//! locks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use stator_catalog::records::CATALOG_GROUP;
-use stator_model::Result;
+use stator_model::api::TransactAction;
 use stator_model::error::Retry;
 use stator_model::sync::Mutex;
+use stator_model::write::{Action, PreparedWrite};
+use stator_model::{EncodedItem, Result};
 use stator_replicas::Replica;
-use stator_replicas::transactions::Transaction;
+use stator_replicas::transactions::{Share, Transaction, Work};
 use stator_storage::engine::Engine;
 use stator_storage::pacer::Pacer;
 use stator_storage::partition::PartitionRequest;
-use stator_storage::partition::transactions::Step;
+use stator_storage::partition::evaluator::ArchiveStep;
 use tokio::time::Instant;
 
 use super::{Admission, Limit};
@@ -38,8 +40,12 @@ const DEBT_MAX: Duration = Duration::from_secs(10);
 /// A leader accepts at least this many bytes per second. An engine with a lower limit is stuck, and
 /// other nodes continue without it.
 const RATE_MIN: u64 = 16 << 10;
-/// A single write, a delivery of a feed or a step of a transaction is small up to this size.
+/// A write other than a batch is small up to this size.
 const SMALL_BYTES_MAX: usize = 4 << 10;
+/// What an item adds to a memtable besides its bytes: its key, its header and its node.
+const ITEM_OVERHEAD_BYTES: usize = 128;
+/// The size of an updated item is not known yet.
+const UPDATED_ITEM_BYTES: usize = 1 << 10;
 
 pub(super) struct FlowControl {
     engine: Arc<dyn Engine>,
@@ -74,22 +80,6 @@ impl FlowControl {
         let others = peers.and_then(|it| it.write_limits.of_voters(|| replica.configuration()));
         Some(own.into_iter().chain(others).min()?.max(RATE_MIN))
     }
-
-    /// Returns the flow and the rate of a request that writes items under a limit.
-    fn paced(&self, replica: &Replica, request: &PartitionRequest) -> Option<PacedWrite> {
-        let is_small = is_small(request);
-        let rate = self.rate(replica, is_small)?;
-        let kind = if is_small { FlowKind::Small } else { FlowKind::Large };
-        (replica.spec.group != CATALOG_GROUP && request.writes_items()).then(|| PacedWrite {
-            flow: (replica.spec.table_id, kind),
-            bytes: request.estimated_bytes() as u64,
-            rate,
-        })
-    }
-
-    fn reserve(&self, write: PacedWrite, pause_max: Duration) -> Result<Duration, Duration> {
-        self.flows.lock().reserve(write, pause_max, self.started.elapsed())
-    }
 }
 
 impl OwnLimit for FlowControl {
@@ -100,6 +90,11 @@ impl OwnLimit for FlowControl {
 }
 
 impl Admission {
+    /// Whether the merges of any voter of this partition limit its writes.
+    pub(crate) fn limits_writes(&self, replica: &Replica) -> bool {
+        self.flow.rate(replica, false).is_some()
+    }
+
     /// Returns how long a write must wait before its leader proposes it, if at all.
     ///
     /// # Errors
@@ -110,46 +105,42 @@ impl Admission {
         request: &PartitionRequest,
         time_left: impl FnOnce() -> Duration,
     ) -> Result<Option<Duration>> {
-        match self.flow.paced(replica, request).filter(|_| replica.is_led_by(self.own)) {
-            Some(write) => self.pause_of(write, time_left()),
-            None => Ok(None),
-        }
+        let write = || kind_and_bytes(request).map(|it| (replica.spec.table_id, it));
+        self.pace(replica, write, time_left)
     }
 
-    /// Returns how long a transaction must wait before it begins, if at all.
-    ///
-    /// # Errors
-    /// `ThrottlingException` if that would take too long: nothing was written.
+    /// Like [`Self::pace_write`], for a transaction. It counts for the table of its largest share.
     pub(crate) fn pace_transaction(
         &self,
         home: &Replica,
         transaction: &Transaction,
         time_left: impl FnOnce() -> Duration,
     ) -> Result<Option<Duration>> {
-        let Some(rate) = self.flow.rate(home, false) else { return Ok(None) };
-        let (mut longest, time_left) = (None, time_left());
-        let shares = std::iter::once(&transaction.home).chain(&transaction.others);
-        let tables = shares.filter(|it| it.work.writes()).map(|it| it.place.table_id);
-        for table in BTreeSet::from_iter(tables) {
-            let write = PacedWrite { flow: (table, FlowKind::Transactions), bytes: 0, rate };
-            longest = longest.max(self.pause_of(write, time_left)?);
-        }
-        Ok(longest)
+        let write = || {
+            let shares = || std::iter::once(&transaction.home).chain(&transaction.others);
+            let table = shares().max_by_key(|share| share_bytes(share))?.place.table_id;
+            let bytes = shares().map(share_bytes).sum();
+            (bytes > 0).then(|| (table, (FlowKind::of_size(bytes), bytes)))
+        };
+        self.pace(home, write, time_left)
     }
 
-    /// Takes the bytes of a transaction's step from the rate.
-    pub(crate) fn count_step(&self, replica: &Replica, request: &PartitionRequest) {
-        let PartitionRequest::Transaction(step) = request else { return };
-        // The first piece of a prepare has counted all items.
-        let is_counted = matches!(&**step, Step::Prepare(_, part) if !part.results.is_empty());
-        if !is_counted && let Some(write) = self.flow.paced(replica, request) {
-            let flow = (replica.spec.table_id, FlowKind::Transactions);
-            let _ = self.flow.reserve(PacedWrite { flow, ..write }, Duration::MAX);
-        }
-    }
-
-    fn pause_of(&self, write: PacedWrite, time_left: Duration) -> Result<Option<Duration>> {
-        match self.flow.reserve(write, PAUSE_MAX.min(time_left / 2)) {
+    /// `write` returns the table, the kind and the size of a write that uses the rate.
+    fn pace(
+        &self,
+        replica: &Replica,
+        write: impl FnOnce() -> Option<(u32, (FlowKind, usize))>,
+        time_left: impl FnOnce() -> Duration,
+    ) -> Result<Option<Duration>> {
+        let is_paced = self.limits_writes(replica)
+            && replica.spec.group != CATALOG_GROUP
+            && replica.is_led_by(self.own);
+        let Some((table, (kind, bytes))) = is_paced.then(write).flatten() else { return Ok(None) };
+        let is_small = kind != FlowKind::Large && bytes <= SMALL_BYTES_MAX;
+        let Some(rate) = self.flow.rate(replica, is_small) else { return Ok(None) };
+        let pause_max = PAUSE_MAX.min(time_left() / 2);
+        let write = PacedWrite { flow: (table, kind), bytes: bytes as u64, pause_max };
+        match self.flow.flows.lock().reserve(write, rate, self.flow.started.elapsed()) {
             Ok(Duration::ZERO) => Ok(None),
             Ok(pause) => {
                 self.metrics.write_delayed();
@@ -162,21 +153,56 @@ impl Admission {
     }
 }
 
-fn is_small(request: &PartitionRequest) -> bool {
+/// The flow of a request that writes items, and roughly the bytes that it adds to a memtable.
+fn kind_and_bytes(request: &PartitionRequest) -> Option<(FlowKind, usize)> {
+    let write_bytes = |write: &PreparedWrite| match &write.action {
+        Action::Update(_) => item_bytes(None) + UPDATED_ITEM_BYTES,
+        _ => item_bytes(write.leaves().flatten()),
+    };
     match request {
-        PartitionRequest::Write(_)
-        | PartitionRequest::Merge(_)
-        | PartitionRequest::Transaction(_) => request.estimated_bytes() <= SMALL_BYTES_MAX,
-        PartitionRequest::Metered(request) => is_small(request),
-        _ => false,
+        PartitionRequest::Write(write) => {
+            Some((FlowKind::of_size(write_bytes(write)), write_bytes(write)))
+        }
+        PartitionRequest::Writes(items)
+        | PartitionRequest::Archive(ArchiveStep::Load { items, .. }) => {
+            Some((FlowKind::Large, items.iter().map(write_bytes).sum()))
+        }
+        PartitionRequest::Merge(merge) => {
+            let bytes = merge.versions.iter().map(|version| item_bytes(version.item.as_ref()));
+            Some((FlowKind::Feeds, bytes.sum()))
+        }
+        PartitionRequest::Metered(request) => kind_and_bytes(request),
+        _ => None,
     }
+}
+
+fn share_bytes(share: &Share) -> usize {
+    let Work::Writes { actions, .. } = &share.work else { return 0 };
+    let bytes = actions.iter().map(|action| match action {
+        TransactAction::Put(put) => item_bytes(Some(&put.item)),
+        TransactAction::Update(_) => item_bytes(None) + UPDATED_ITEM_BYTES,
+        TransactAction::Delete(_) => item_bytes(None),
+        _ => 0,
+    });
+    bytes.sum()
+}
+
+fn item_bytes(item: Option<&EncodedItem>) -> usize {
+    ITEM_OVERHEAD_BYTES + item.map_or(0, |item| item.as_bytes().len())
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum FlowKind {
     Small,
     Large,
-    Transactions,
+    /// The entries of an index, and the writes of other regions.
+    Feeds,
+}
+
+impl FlowKind {
+    const fn of_size(bytes: usize) -> Self {
+        if bytes <= SMALL_BYTES_MAX { Self::Small } else { Self::Large }
+    }
 }
 
 /// The id of a table, and the kind of its writes.
@@ -186,8 +212,7 @@ type FlowId = (u32, FlowKind);
 struct PacedWrite {
     flow: FlowId,
     bytes: u64,
-    /// The bytes per second of all flows together.
-    rate: u64,
+    pause_max: Duration,
 }
 
 /// The flows whose next write would have to wait.
@@ -199,16 +224,16 @@ impl Flows {
     fn reserve(
         &mut self,
         write: PacedWrite,
-        pause_max: Duration,
+        rate: u64,
         now: Duration,
     ) -> Result<Duration, Duration> {
         self.0.retain(|_, pacer| !pacer.pause(now).is_zero());
         let flows = self.0.len() + usize::from(!self.0.contains_key(&write.flow));
         let pacer = self.0.entry(write.flow).or_default();
-        if pacer.pause(now) > pause_max {
-            return Err(pacer.pause(now) - pause_max);
+        if pacer.pause(now) > write.pause_max {
+            return Err(pacer.pause(now) - write.pause_max);
         }
-        let pause = pacer.reserve(write.bytes, write.rate / flows as u64, now);
+        let pause = pacer.reserve(write.bytes, rate / flows as u64, now);
         pacer.limit_pause(DEBT_MAX, now);
         Ok(pause)
     }
@@ -223,8 +248,8 @@ mod tests {
         let (mut flows, mut accepted) = (Flows::default(), [0, 0]);
         for ms in 0..60_000 {
             let mut reserve = |flow, bytes| {
-                let write = PacedWrite { flow, bytes, rate: 1_000_000 };
-                flows.reserve(write, PAUSE_MAX, Duration::from_millis(ms))
+                let write = PacedWrite { flow, bytes, pause_max: PAUSE_MAX };
+                flows.reserve(write, 1_000_000, Duration::from_millis(ms))
             };
             for (table, bytes) in [(0, 10_000), (1, 100_000)] {
                 if let Ok(pause) = reserve((table, FlowKind::Large), bytes) {

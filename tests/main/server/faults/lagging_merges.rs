@@ -95,12 +95,17 @@ async fn a_transaction_is_throttled_only_before_it_begins() {
     let cluster = limited_node(dir.path()).await;
     let node = cluster.node(0);
     assert!(node.upgrade_format(PATIENCE).await);
-    // Each of its steps uses the rate of several seconds.
-    let puts = (0..9).map(|id| TransactAction::Put(put_of(&id.to_string(), 300_000)));
-    let transaction = TransactWriteItems::new(puts.collect());
-    assert!(!is_throttled(&node, transaction.clone()).await);
-    until("a throttled transaction", async || is_throttled(&node, transaction.clone()).await).await;
-    assert!(!is_throttled(&node, put_of("small", 10)).await);
+    let transaction = |items: usize, bytes| {
+        let puts = (0..items).map(|id| TransactAction::Put(put_of(&id.to_string(), bytes)));
+        TransactWriteItems::new(puts.collect())
+    };
+    // Each of its steps has the bytes of several seconds.
+    assert!(!is_throttled(&node, transaction(9, 300_000)).await);
+    for items in [9, 1] {
+        let large = transaction(items, 300_000);
+        until("a throttled transaction", async || is_throttled(&node, large.clone()).await).await;
+    }
+    assert!(!is_throttled(&node, transaction(2, 10)).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -204,7 +204,6 @@ impl TransactionService for Service {
             if commits_locks {
                 self.faults.before_commit();
             }
-            self.admission.count_step(replica, &request);
             match self.submit_here(replica, request, &self.context_until(deadline_ns)).await {
                 Attempt::Done(result) => {
                     let mut outcome = result?;

@@ -37,7 +37,9 @@ impl Service {
         token: Option<&Token>,
         cx: &CallContext,
     ) -> Result<Option<Outcome>> {
-        let Some(replica) = self.only_replica(items) else { return Ok(None) };
+        // Only the long way waits for merges.
+        let replica = self.only_replica(items).filter(|it| !self.admission.limits_writes(it));
+        let Some(replica) = replica else { return Ok(None) };
         let actions = items.iter_mut().map(|item| item.prepared.take());
         let Some(actions) = actions.collect() else { return Ok(None) };
         let part = Part { actions, is_metered: cx.is_metered(), ..Part::default() };

@@ -102,33 +102,6 @@ impl PartitionRequest {
         }
     }
 
-    /// Roughly the bytes that the request's items add to a memtable.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn estimated_bytes(&self) -> usize {
-        /// The key, the header and the memtable's own bytes.
-        const OVERHEAD: usize = 128;
-        /// The size of an updated item is not known yet.
-        const UPDATED_ITEM: usize = 1 << 10;
-        let of_item =
-            |item: Option<&EncodedItem>| OVERHEAD + item.map_or(0, |it| it.as_bytes().len());
-        let of_write = |write: &PreparedWrite| match &write.action {
-            Action::Put(item) => of_item(Some(item)),
-            Action::Delete => OVERHEAD,
-            _ => OVERHEAD + UPDATED_ITEM,
-        };
-        match self {
-            Self::Write(write) => of_write(write),
-            Self::Writes(items) | Self::Archive(ArchiveStep::Load { items, .. }) => {
-                items.iter().map(of_write).sum()
-            }
-            Self::Merge(merge) => merge.versions.iter().map(|it| of_item(it.item.as_ref())).sum(),
-            Self::Transaction(step) => step.actions().iter().map(|it| of_write(&it.write)).sum(),
-            Self::Metered(request) => request.estimated_bytes(),
-            _ => 0,
-        }
-    }
-
     /// The keys whose items the request reads or writes for a client or a feed.
     #[must_use]
     pub fn keys(&self) -> Vec<&Key> {
