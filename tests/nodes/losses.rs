@@ -12,7 +12,7 @@ use stator::{Applied, Client, GrpcTransport, KeyType};
 use stator_proto::v1::{DescribeClusterResponse, NodeState};
 use stator_sim::rng::Rng;
 use stator_test_support::keys::key_per_partition;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::cluster::{NODES, address};
 use crate::on_all_processors;
@@ -137,11 +137,7 @@ async fn lose_quorum_during_rebuild(
         put.item("text", "x".repeat(100_000)).send().await.map_err(|error| error.to_string())?;
     }
     sleep(Duration::from_secs(6)).await;
-    operator.step(Step::Rebuild(rebuilt)).await;
-    let lacks_big = |cluster: &DescribeClusterResponse| {
-        has_copies(cluster, |name| if name == "big" { 2 } else { 3 })
-    };
-    operator.wait_for("only the big table lacks a copy", lacks_big).await?;
+    rebuild_all_but_big(operator, rebuilt).await?;
     operator.order_split().await;
     operator.steps.lock().extend([one, other].map(Step::Lose));
     sleep(Duration::from_secs(1)).await;
@@ -162,6 +158,23 @@ async fn lose_quorum_during_rebuild(
     operator.step(Step::Join(NEW_HOSTS[0])).await;
     operator.step(Step::Join(NEW_HOSTS[1])).await;
     Ok(())
+}
+
+/// Begins a rebuild, and returns while the snapshot of the big table still needs more than a second.
+/// Starts again if a small snapshot waits behind that one.
+async fn rebuild_all_but_big(operator: &mut Operator, node: u8) -> Result<(), String> {
+    let lacks_big = |cluster: &DescribeClusterResponse| {
+        has_copies(cluster, |name| if name == "big" { 2 } else { 3 })
+    };
+    for _ in 0..10 {
+        operator.step(Step::Rebuild(node)).await;
+        let wait = operator.wait_for("only the big table lacks a copy", lacks_big);
+        if let Ok(waited) = timeout(Duration::from_millis(2500), wait).await {
+            return waited;
+        }
+        operator.wait_for("the rebuild ends", |cluster| has_copies(cluster, |_| 3)).await?;
+    }
+    Err("no rebuild has copied the big table last".to_owned())
 }
 
 /// Whether the catalog and each table have the copies that `expected` returns for their names.
