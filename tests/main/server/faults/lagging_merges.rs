@@ -10,6 +10,7 @@ use stator_model::api::{
 use stator_model::{AttributeValue, EncodedItem, ErrorKind, Request};
 use stator_server::Node;
 use stator_test_support::faults::FaultFile;
+use stator_test_support::keys::key_per_partition;
 use stator_test_support::process::Database;
 use stator_test_support::wait::{PATIENCE, until};
 
@@ -81,10 +82,13 @@ async fn the_limit_of_any_voter_throttles_a_bulk_load_and_no_small_write() {
     }
 }
 
-/// Starts one node with a limit of 50 KB a second, and with the table `music`.
+/// Starts one node with a limit of 50 KB a second, and the table `music` with three partitions.
 async fn limited_node(dir: &Path) -> Cluster {
     let faults = FaultFile::in_dir(dir, "write_limit = 50000");
-    let cluster = Cluster::start(1, |config| config.faults = Some(faults.path())).await;
+    let cluster = Cluster::start(1, |config| {
+        (config.faults, config.table_partitions) = (Some(faults.path()), 3);
+    })
+    .await;
     cluster.create_table("music").await;
     cluster
 }
@@ -96,7 +100,9 @@ async fn a_transaction_is_throttled_only_before_it_begins() {
     let node = cluster.node(0);
     assert!(node.upgrade_format(PATIENCE).await);
     let transaction = |items: usize, bytes| {
-        let puts = (0..items).map(|id| TransactAction::Put(put_of(&id.to_string(), bytes)));
+        // Each size has its own keys, so that it meets no lock of another one.
+        let puts =
+            (0..items).map(|id| TransactAction::Put(put_of(&format!("{id}/{items}"), bytes)));
         TransactWriteItems::new(puts.collect())
     };
     // Each of its steps has the bytes of several seconds.
@@ -113,9 +119,12 @@ async fn a_load_outlasts_a_throttle_that_is_longer_than_its_timeout() {
     let dir = tempfile::tempdir().expect("a directory");
     let cluster = limited_node(dir.path()).await;
     let node = cluster.node(0);
-    // The items of one batch, in several partitions. Each holds up the next one for four seconds.
-    let (ids, value) = (["a", "b", "c"], "x".repeat(200_000));
-    let input = ids.map(|id| format!(r#"{{"id": "{id}", "value": "{value}"}}"#)).join("\n");
+    // While the first item waits, the load reads the other two, which then share a batch. They are in
+    // different partitions, and each holds up the next one for four seconds.
+    assert!(!is_batch_throttled(&node, "first").await);
+    let (ids, value) = (key_per_partition(3), "x".repeat(200_000));
+    let lines = ids.iter().map(|id| format!(r#"{{"id": "{id}", "value": "{value}"}}"#));
+    let input = Vec::from_iter(lines).join("\n");
     let load = ["load", "music", "-", "--timeout", "2"];
     let database = Database::at(cluster.endpoint(0));
     let mut loaded = None;
@@ -127,6 +136,6 @@ async fn a_load_outlasts_a_throttle_that_is_longer_than_its_timeout() {
     .await;
     loaded.expect("it has run").ok();
     for id in ids {
-        assert!(get(&node, "music", id).await.is_some_and(|it| it == value), "{id}");
+        assert!(get(&node, "music", &id).await.is_some_and(|it| it == value), "{id}");
     }
 }
