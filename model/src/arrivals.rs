@@ -10,7 +10,7 @@ const GAP_NS: u64 = 500_000;
 /// A burst counts for at most this long, so that load in waves stays busy between them.
 const BACKLOG_MAX_NS: u64 = 16 * GAP_NS;
 
-/// The recent requests, as the time at which they would end if each took [`GAP_NS`].
+/// The recent requests, as the time at which they would end if each took `GAP_NS`.
 #[derive(Debug, Default)]
 pub struct Arrivals(AtomicU64);
 

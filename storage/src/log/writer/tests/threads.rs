@@ -70,7 +70,7 @@ fn a_write_of_a_panicking_caller_does_not_stop_the_log() {
 
 /// Reports when it is released after a hold.
 struct User {
-    /// Whether the user is still busy, so that the next hold fails.
+    /// The first hold after each step fails.
     is_busy: bool,
     is_held: bool,
     has_stepped: Arc<AtomicBool>,
@@ -82,11 +82,11 @@ impl LogUser for User {
         self.is_held |= !std::mem::take(&mut self.is_busy);
     }
     fn step(&mut self) -> bool {
+        self.is_busy = true;
         self.has_stepped.fetch_or(self.is_held, Ordering::SeqCst);
         false
     }
     fn release(&mut self) {
-        self.is_busy = true;
         if std::mem::take(&mut self.is_held) {
             let _ = self.released.send(());
         }
