@@ -196,6 +196,16 @@ impl StoredItem {
         Ok((Self { stamp, serialized, item: EncodedItem::from_bytes(value) }, item_size))
     }
 
+    /// The size of the item in a value, as DynamoDB counts it.
+    ///
+    /// # Errors
+    /// Those of [`Self::open`], and `Error::Corruption` if the item cannot be decoded.
+    #[doc(hidden)]
+    pub fn size_in(value: Bytes, key: &[u8]) -> Result<u64> {
+        let (stored, size) = Self::open_with_size(value, key)?;
+        size.map_or_else(|| size_of(&stored.item, key), Ok)
+    }
+
     #[inline]
     fn check(value: &[u8], key: &[u8]) -> Result<Header> {
         let corrupt = |what: &str| Error::corruption(format!("item {}", hex(key)), 0, what);
@@ -214,6 +224,12 @@ impl StoredItem {
         Header::parse(version, flags, rest)
             .ok_or_else(|| corrupt("the header is not of its format"))
     }
+}
+
+/// Walks an item to compute its size, as DynamoDB counts it.
+pub(crate) fn size_of(item: &EncodedItem, key: &[u8]) -> Result<u64> {
+    let size = item.stored_size().map(|size| size as u64);
+    size.map_err(|error| Error::corruption(format!("item {}", hex(key)), 0, error.message()))
 }
 
 /// The part of a header after the checksum, with its length in bytes.

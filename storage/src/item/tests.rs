@@ -37,6 +37,15 @@ proptest! {
     }
 
     #[test]
+    fn the_size_comes_from_the_header_or_else_from_the_item(
+        stored in any_stored(),
+        size in any_size(),
+    ) {
+        let expected = size.or_else(|| stored.item.stored_size().ok().map(|size| size as u64));
+        prop_assert_eq!(StoredItem::size_in(stored.seal_with_size(b"k", size), b"k").ok(), expected);
+    }
+
+    #[test]
     fn a_flipped_bit_is_detected(
         stored in any_stored(),
         size in any_size(),

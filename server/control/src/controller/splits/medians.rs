@@ -178,8 +178,7 @@ impl Search {
         let mut stop = None;
         engine.scan(&self.left, direction, &mut |key, value| {
             if let Some(hash) = hash_in(&key) {
-                let size = StoredItem::open(&value, &key)?.item.stored_size();
-                end.add(hash, size.unwrap_or(value.len()) as u64);
+                end.add(hash, StoredItem::size_in(value, &key)?);
             }
             if end.bytes <= limit && end.last() != other.last() {
                 return Ok(ControlFlow::Continue(()));

@@ -9,9 +9,9 @@ use std::ops::ControlFlow;
 use super::lineage::Lineage;
 use super::{ANCESTORS_MAX, Split};
 use crate::engine::{Batch, Direction, Engine, Reader};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::item::{StoredItem, WALL_SHIFT};
-use crate::key::{hex, partition_ranges};
+use crate::key::partition_ranges;
 use crate::machine::AppliedMark;
 use crate::partition::change_log::{self, ChangeLog};
 use crate::partition::lifecycle::{own_hashes, stage_deletes};
@@ -144,11 +144,8 @@ pub fn delete_unowned<'a>(
 fn count(reader: &dyn Reader, spec: &PartitionSpec) -> Result<Counters> {
     let mut counters = Counters::default();
     reader.scan(&spec.items(), Direction::Forward, &mut |key, value| {
-        let size = StoredItem::open(&value, &key)?.item.stored_size().map_err(|error| {
-            Error::corruption(format!("the item {}", hex(&key)), 0, error.to_string())
-        })?;
         counters.item_count += 1;
-        counters.size_bytes += size as u64;
+        counters.size_bytes += StoredItem::size_in(value, &key)?;
         Ok(ControlFlow::Continue(()))
     })?;
     Ok(counters)

@@ -8,8 +8,8 @@ use stator_model::key::Key;
 use stator_model::limits::ITEM_COLLECTION_BYTES_MAX;
 
 use super::PartitionEvaluator;
-use super::item_changes::size_of;
 use crate::error::{Error, Result};
+use crate::item::size_of;
 use crate::key::{collection_key, hex, primary_key};
 use crate::machine::Draft;
 use crate::partition::collection;

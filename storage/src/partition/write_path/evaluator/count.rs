@@ -4,7 +4,6 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::item_changes::size_of;
 use crate::engine::{Direction, KeyRange, Reader};
 use crate::error::Result;
 use crate::item::StoredItem;
@@ -42,11 +41,11 @@ impl Count {
         let (mut piece, mut sizes) = (self.left.clone(), Vec::new());
         let (mut items, mut bytes) = (0, 0);
         engine.scan(&self.left, Direction::Forward, &mut |key, value| {
+            (items, bytes) = (items + 1, bytes + value.len());
             // The applier may be writing a key that has an image, but no other.
             if overlay.get(&key).is_none() {
-                sizes.push(size_of(&StoredItem::open(&value, &key)?.item, &key)?);
+                sizes.push(StoredItem::size_in(value, &key)?);
             }
-            (items, bytes) = (items + 1, bytes + value.len());
             if items < items_max && bytes < STEP_BYTES {
                 return Ok(ControlFlow::Continue(()));
             }

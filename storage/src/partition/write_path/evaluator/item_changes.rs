@@ -9,8 +9,8 @@ use stator_model::EncodedItem;
 use super::PartitionEvaluator;
 use super::write::OldItem;
 use crate::error::{Error, Result};
-use crate::item::{Stamp, StoredItem, WALL_SHIFT};
-use crate::key::{hex, tombstone_key};
+use crate::item::{Stamp, StoredItem, WALL_SHIFT, size_of};
+use crate::key::tombstone_key;
 use crate::machine::Draft;
 use crate::mutation::{Mutation, planted};
 use crate::partition::change::{ChangeCommit, Note, Undo};
@@ -287,15 +287,6 @@ impl PartitionEvaluator {
     /// The index of the newest entry in flight, or 0.
     pub(super) fn newest_index(&self) -> u64 {
         self.in_flight.back().map_or(0, |entry| entry.index)
-    }
-}
-
-pub(super) fn size_of(item: &EncodedItem, key: &Bytes) -> Result<u64> {
-    match item.stored_size() {
-        Ok(size) => Ok(size as u64),
-        Err(error) => {
-            Err(Error::corruption(format!("item {}", hex(key)), 0, error.message().to_owned()))
-        }
     }
 }
 

@@ -6,8 +6,8 @@ use stator_model::capacity::Usage;
 use stator_model::key::Key;
 
 use super::PartitionEvaluator;
-use super::item_changes::size_of;
 use crate::error::{Error, Result};
+use crate::item::size_of;
 use crate::key::hex;
 
 impl PartitionEvaluator {

@@ -10,10 +10,10 @@ use stator_model::limits::{
 };
 use stator_model::write::{Action, Decision, PreparedWrite};
 
-use super::item_changes::{Cause, size_of};
+use super::item_changes::Cause;
 use super::{PartitionEvaluator, WriteAnswer, WriteError, WriteOutcome};
 use crate::error::Result;
-use crate::item::{Stamp, StoredItem};
+use crate::item::{Stamp, StoredItem, size_of};
 use crate::key::{ITEM_PREFIX_BYTES, item_key};
 use crate::machine::Draft;
 use crate::partition::entry;
