@@ -3,8 +3,8 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use stator_consensus::{Configuration, NodeId};
-use stator_proto::peer::v1::{MessageBatch, MessageClass};
+use stator_consensus::{Configuration, GroupId, NodeId};
+use stator_proto::peer::v1::{GroupMessage, MessageBatch, MessageClass};
 
 use super::reports::Reports;
 
@@ -31,11 +31,14 @@ impl WriteLimits {
         self.writers.valid().len() as u64
     }
 
-    /// Records the limit in a node's batch, and whether that node writes to this one.
-    pub fn update(&self, node: NodeId, batch: &MessageBatch) {
-        let has_entries =
-            batch.messages.iter().any(|it| it.message_class() == MessageClass::Entries);
-        if has_entries && self.own().is_some() {
+    /// Records the limit in a node's batch, and whether that node writes to this one. `leads`
+    /// returns whether that node leads a group.
+    pub fn update(&self, node: NodeId, batch: &MessageBatch, leads: impl Fn(GroupId) -> bool) {
+        // The acknowledgements of followers have the same class as entries.
+        let has_entries = |it: &GroupMessage| {
+            it.message_class() == MessageClass::Entries && leads(GroupId(it.group))
+        };
+        if self.own().is_some() && batch.messages.iter().any(has_entries) {
             self.writers.set(node, Some(()));
         }
         self.limits.set(node, batch.write_limit);
@@ -68,7 +71,7 @@ mod tests {
         let limits = WriteLimits::default();
         for (node, limit) in [(2, 200), (3, 300), (4, 100)] {
             let batch = MessageBatch { write_limit: Some(limit), ..MessageBatch::default() };
-            limits.update(NodeId(node), &batch);
+            limits.update(NodeId(node), &batch, |_| true);
         }
         let member = |id| Member { replica: ReplicaId(id), node: NodeId(id) };
         let lowest = || limits.of_voters(|| Configuration::founding((1..=3).map(member)).into());
@@ -77,5 +80,26 @@ mod tests {
         assert_eq!(lowest(), Some(300));
         tokio::time::advance(REPORT_LIFETIME).await;
         assert_eq!(lowest(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_leaders_that_send_entries_share_the_limit() {
+        struct Limited;
+        impl OwnLimit for Limited {
+            fn for_peers(&self) -> Option<u64> {
+                Some(1)
+            }
+        }
+        let (limits, own) = (WriteLimits::default(), Arc::new(Limited));
+        limits.own.get_or_init(|| Arc::downgrade(&own) as _);
+        let writers_after = |class: MessageClass, is_leader| {
+            let message = GroupMessage { message_class: class.into(), ..GroupMessage::default() };
+            let batch = MessageBatch { messages: vec![message], ..MessageBatch::default() };
+            limits.update(NodeId(2), &batch, |_| is_leader);
+            limits.writer_count()
+        };
+        assert_eq!(writers_after(MessageClass::Entries, false), 0);
+        assert_eq!(writers_after(MessageClass::Control, true), 0);
+        assert_eq!(writers_after(MessageClass::Entries, true), 1);
     }
 }

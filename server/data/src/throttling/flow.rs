@@ -33,7 +33,7 @@ use crate::catalog::state::Catalog;
 use crate::formats::WITH_WRITE_LIMITS;
 use crate::peers::{OwnLimit, Peers};
 
-/// A write that would wait longer is refused.
+/// A client's write that would wait longer is refused.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// A large write holds up its flow for this long at most, because the limit may rise meanwhile.
 const DEBT_MAX: Duration = Duration::from_secs(10);
@@ -44,8 +44,8 @@ const RATE_MIN: u64 = 16 << 10;
 const SMALL_BYTES_MAX: usize = 4 << 10;
 /// What an item adds to a memtable besides its bytes: its key, its header and its node.
 const ITEM_OVERHEAD_BYTES: usize = 128;
-/// The size of an updated item is not known yet.
-const UPDATED_ITEM_BYTES: usize = 1 << 10;
+/// A guess, because the size of an updated item is not known yet.
+const UPDATE_BYTES: usize = 1 << 10;
 
 pub(super) struct FlowControl {
     engine: Arc<dyn Engine>,
@@ -74,12 +74,20 @@ impl FlowControl {
         limit / (1 + self.peers.as_ref().map_or(0, |peers| peers.write_limits.writer_count()))
     }
 
-    fn rate(&self, replica: &Replica, is_small: bool) -> Option<u64> {
+    /// `None` if no voter of the partition has a limit.
+    fn rates(&self, replica: &Replica) -> Option<Rates> {
         let own = self.engine.write_limit().map(|limit| self.part_of(limit));
-        let peers = self.peers.as_ref().filter(|_| !is_small);
+        let peers = self.peers.as_ref();
         let others = peers.and_then(|it| it.write_limits.of_voters(|| replica.configuration()));
-        Some(own.into_iter().chain(others).min()?.max(RATE_MIN))
+        let large = own.into_iter().chain(others).min()?.max(RATE_MIN);
+        Some(Rates { small: own.map(|rate| rate.max(RATE_MIN)), large })
     }
+}
+
+/// The bytes per second that a leader accepts, by the size of the writes.
+struct Rates {
+    small: Option<u64>,
+    large: u64,
 }
 
 impl OwnLimit for FlowControl {
@@ -92,7 +100,7 @@ impl OwnLimit for FlowControl {
 impl Admission {
     /// Whether the merges of any voter of this partition limit its writes.
     pub(crate) fn limits_writes(&self, replica: &Replica) -> bool {
-        self.flow.rate(replica, false).is_some()
+        self.flow.rates(replica).is_some()
     }
 
     /// Returns how long a write must wait before its leader proposes it, if at all.
@@ -132,13 +140,13 @@ impl Admission {
         write: impl FnOnce() -> Option<(u32, (FlowKind, usize))>,
         time_left: impl FnOnce() -> Duration,
     ) -> Result<Option<Duration>> {
-        let is_paced = self.limits_writes(replica)
-            && replica.spec.group != CATALOG_GROUP
-            && replica.is_led_by(self.own);
+        let Some(rates) = self.flow.rates(replica) else { return Ok(None) };
+        let is_paced = replica.spec.group != CATALOG_GROUP && replica.is_led_by(self.own);
         let Some((table, (kind, bytes))) = is_paced.then(write).flatten() else { return Ok(None) };
         let is_small = kind != FlowKind::Large && bytes <= SMALL_BYTES_MAX;
-        let Some(rate) = self.flow.rate(replica, is_small) else { return Ok(None) };
-        let pause_max = PAUSE_MAX.min(time_left() / 2);
+        let rate = if is_small { rates.small } else { Some(rates.large) };
+        let Some(rate) = rate else { return Ok(None) };
+        let pause_max = kind.pause_max().min(time_left() / 2);
         let write = PacedWrite { flow: (table, kind), bytes: bytes as u64, pause_max };
         match self.flow.flows.lock().reserve(write, rate, self.flow.started.elapsed()) {
             Ok(Duration::ZERO) => Ok(None),
@@ -156,18 +164,20 @@ impl Admission {
 /// The flow of a request that writes items, and roughly the bytes that it adds to a memtable.
 fn kind_and_bytes(request: &PartitionRequest) -> Option<(FlowKind, usize)> {
     let write_bytes = |write: &PreparedWrite| match &write.action {
-        Action::Update(_) => item_bytes(None) + UPDATED_ITEM_BYTES,
-        _ => item_bytes(write.leaves().flatten()),
+        Action::Put(item) => item_bytes(Some(item)),
+        Action::Update(_) => UPDATE_BYTES,
+        Action::Delete => item_bytes(None),
     };
     match request {
         PartitionRequest::Write(write) => {
-            Some((FlowKind::of_size(write_bytes(write)), write_bytes(write)))
+            let bytes = write_bytes(write);
+            Some((FlowKind::of_size(bytes), bytes))
         }
         PartitionRequest::Writes(items)
         | PartitionRequest::Archive(ArchiveStep::Load { items, .. }) => {
             Some((FlowKind::Large, items.iter().map(write_bytes).sum()))
         }
-        PartitionRequest::Merge(merge) => {
+        PartitionRequest::Merge(merge) if !merge.versions.is_empty() => {
             let bytes = merge.versions.iter().map(|version| item_bytes(version.item.as_ref()));
             Some((FlowKind::Feeds, bytes.sum()))
         }
@@ -180,7 +190,7 @@ fn share_bytes(share: &Share) -> usize {
     let Work::Writes { actions, .. } = &share.work else { return 0 };
     let bytes = actions.iter().map(|action| match action {
         TransactAction::Put(put) => item_bytes(Some(&put.item)),
-        TransactAction::Update(_) => item_bytes(None) + UPDATED_ITEM_BYTES,
+        TransactAction::Update(_) => UPDATE_BYTES,
         TransactAction::Delete(_) => item_bytes(None),
         _ => 0,
     });
@@ -202,6 +212,11 @@ enum FlowKind {
 impl FlowKind {
     const fn of_size(bytes: usize) -> Self {
         if bytes <= SMALL_BYTES_MAX { Self::Small } else { Self::Large }
+    }
+
+    /// A refusal restarts all feeds of its sender. Each feed has one delivery in flight, so few wait.
+    const fn pause_max(self) -> Duration {
+        if matches!(self, Self::Feeds) { DEBT_MAX } else { PAUSE_MAX }
     }
 }
 
@@ -241,7 +256,17 @@ impl Flows {
 
 #[cfg(test)]
 mod tests {
+    use stator_storage::partition::evaluator::Merge;
+    use stator_storage::partition::source::SourceName;
+
     use super::*;
+
+    #[test]
+    fn a_delivery_without_items_does_not_wait() {
+        let from = SourceName { region: Default::default(), group: 1 };
+        let question = Merge { from, source: Default::default(), versions: Vec::new() };
+        assert!(kind_and_bytes(&PartitionRequest::Merge(question)).is_none());
+    }
 
     #[test]
     fn busy_flows_share_the_rate_and_a_light_one_does_not_wait() {

@@ -72,7 +72,9 @@ impl MessageReceiver {
         }
         node.router.liveness.record_contact(*from, now_ns);
         peers.full.update(*from, full(&batch));
-        peers.write_limits.update(*from, &batch);
+        let leads =
+            |group| node.resources.replicas.get(group).is_some_and(|it| it.is_led_by(*from));
+        peers.write_limits.update(*from, &batch, leads);
         for message in batch.messages {
             take(node, *from, message);
         }

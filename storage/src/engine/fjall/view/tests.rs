@@ -8,6 +8,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::engine::conformance::{all, put, puts, scan};
+use crate::engine::fjall::compaction_pace::FILES_URGENT;
 use crate::engine::fjall::*;
 
 fn engine(buffer_bytes: u64) -> (TempDir, FjallEngine) {
@@ -84,6 +85,26 @@ fn no_read_waits_for_the_lock_of_the_tree() {
         });
         has_read.recv_timeout(PATIENCE).expect("a read waits");
     });
+}
+
+#[test]
+fn the_engine_reports_a_limit_for_writes_until_its_files_are_merged() {
+    let (_dir, engine) = engine(64 << 20);
+    let open = engine.slot.get().unwrap();
+    let no_merges = open.merger.pause();
+    while (open.keyspace.tree.l0_run_count() as u64) < FILES_URGENT {
+        assert_eq!(engine.write_limit(), None);
+        put(&engine, &[1], &[1]);
+        open.rotate(&open.commits.lock()).unwrap();
+        wait_for_flushes(&open);
+    }
+    engine.flush_ahead();
+    assert!(engine.write_limit().is_some());
+    drop(no_merges);
+    assert!(eventually(|| {
+        engine.flush_ahead();
+        engine.write_limit().is_none()
+    }));
 }
 
 #[test]
