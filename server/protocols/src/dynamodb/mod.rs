@@ -207,6 +207,11 @@ impl Call {
         Effect::of_access(self.access())
     }
 
+    /// Whether the answer can return most of the request as unprocessed.
+    pub(crate) fn may_return_writes(&self) -> bool {
+        self.kind == OperationKind::BatchWriteItem
+    }
+
     /// Whether the answer depends on the client's region.
     pub(crate) fn has_arns(&self) -> bool {
         self.stream.is_some() || !matches!(self.access(), Access::ReadItems | Access::WriteItems)

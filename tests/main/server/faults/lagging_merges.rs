@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
+use serde_json::json;
 use stator_model::api::{
     BatchWriteItem, PutItem, TransactAction, TransactWriteItems, WriteRequest,
 };
@@ -16,6 +17,7 @@ use stator_test_support::wait::{PATIENCE, until};
 
 use super::unresponsive_node::{key, leader};
 use crate::in_process::{Cluster, call_patiently, get, put};
+use crate::server::dynamodb::Client;
 use crate::server::support::baseline::metric;
 
 fn item(id: &str, bytes: usize) -> EncodedItem {
@@ -112,6 +114,37 @@ async fn a_transaction_is_throttled_only_before_it_begins() {
         until("a throttled transaction", async || is_throttled(&node, large.clone()).await).await;
     }
     assert!(!is_throttled(&node, transaction(2, 10)).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_conditional_put_counts_with_its_size() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = limited_node(dir.path()).await;
+    let (node, mut id) = (cluster.node(0), 0);
+    until("a throttled put", async || {
+        id += 1;
+        let condition_expression = Some("attribute_not_exists(id)".into());
+        is_throttled(&node, PutItem { condition_expression, ..put_of(&id.to_string(), 300_000) })
+            .await
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_batch_of_an_sdk_gets_its_throttled_items_back() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = limited_node(dir.path()).await;
+    let (node, value) = (cluster.node(0), "x".repeat(300_000));
+    let put = |id| json!({"PutRequest": {"Item": {"id": {"S": id}, "value": {"S": value}}}});
+    let ids = Vec::from_iter((0..25).map(|id| id.to_string()));
+    let batch = json!({"RequestItems": {"music": Vec::from_iter(ids.iter().cloned().map(put))}});
+    let answer = Client::to(&node).await.ok("BatchWriteItem", batch).await;
+    let left = answer["UnprocessedItems"]["music"].as_array().expect("unprocessed items");
+    assert!((15..25).contains(&left.len()), "more than 4 MiB, but not all: {}", left.len());
+    for id in ids {
+        let is_left = left.iter().any(|it| it["PutRequest"]["Item"]["id"]["S"] == id);
+        assert_eq!(get(&node, "music", &id).await.is_none(), is_left, "{id}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

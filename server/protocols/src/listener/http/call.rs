@@ -80,7 +80,9 @@ impl Exchange<'_> {
         cx.needs_index_opt_in = true;
         let cx = self.entry.traced(cx, |name| self.head.text(name));
         // An answer grows as JSON, and must fit into memory. SDKs ask for the remaining items.
-        let cx = cx.with_message_bytes_max(ANSWER_BYTES_DEFAULT).with_capacity(call.capacity);
+        let bytes_max =
+            ANSWER_BYTES_DEFAULT + if call.may_return_writes() { *body_bytes } else { 0 };
+        let cx = cx.with_message_bytes_max(bytes_max).with_capacity(call.capacity);
         let faults = self.entry.faults().filter(|faults| faults.is_active());
         let has_arns = call.has_arns() || faults.is_some();
         let signed_for = has_arns.then(|| signature::region(self.head)).flatten();
