@@ -14,6 +14,8 @@ x-settings: &settings
   STATOR_BACKUP_STORE: /var/backups/stator
   STATOR_LISTEN: 0.0.0.0:7400
   STATOR_INITIAL_NODES: node1:7400,node2:7400,node3:7400
+  # By default, each node would take a quarter of the machine.
+  STATOR_MEMORY: 512MiB
   STATOR_INSECURE: "true"
   STATOR_INSECURE_CONSOLE: "true"
 

@@ -92,3 +92,35 @@ fn nodes_get_the_batch_policy_unless_the_user_has_chosen_a_priority() {
     let cluster = Cluster::start(&["--nodes", "1"]);
     assert_eq!(nice_and_policy(&cluster.pids()[0].to_string()), expected);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_server_takes_a_quarter_of_the_memory_and_the_nodes_of_a_cluster_divide_it() {
+    use stator_server::config::ByteSize;
+    use stator_test_support::process::{Running, program};
+
+    let mib_after = |text: &str, prefix: &str| {
+        let rest = text.split_once(prefix).unwrap_or_else(|| panic!("{prefix} in {text}")).1;
+        let size = rest.split(['\0', ' ', '\n']).next().expect("a word");
+        size.parse::<ByteSize>().expect("a size").bytes() >> 20
+    };
+    let of_each = |nodes: &str| {
+        let dir = directory();
+        let mut command = cluster(dir.path(), &["--base-port", "0", "--nodes", nodes]);
+        command.env_remove("STATOR_MEMORY");
+        let cluster = Cluster::run(command, dir);
+        let arguments = fs::read_to_string(format!("/proc/{}/cmdline", cluster.pids()[0]));
+        mib_after(&arguments.expect("it runs"), "--memory=")
+    };
+    let quarter = of_each("1");
+    assert_eq!(of_each("2"), (quarter / 2).max(512));
+
+    let dir = directory();
+    let mut command = program(dir.path());
+    command.args(["serve", "--json", "--listen", "127.0.0.1:0", "--admin-listen", "off"]);
+    command.args(["--data-dir", "data"]).env_remove("STATOR_MEMORY");
+    let (_, log) = Running::start(command).terminate();
+    let logged = mib_after(&log, " memory=");
+    // The limit of a container comes first.
+    assert!(logged == quarter || log.contains("has a memory limit"), "{quarter} MiB: {log}");
+}
