@@ -45,8 +45,8 @@ async fn wait_for_songs(client: &Client, table: &str, label: &str, expected: &[&
     loop {
         let query = client.query().table_name(table).index_name("by-label");
         let query = query.key_condition_expression("label = :l");
-        let found =
-            query.expression_attribute_values(":l", label).send().await.expect("read").items;
+        let pages = query.expression_attribute_values(":l", label).into_paginator().page_size(1);
+        let found: Vec<Item> = pages.items().send().try_collect().await.expect("read");
         if names(&found) == expected {
             return;
         }

@@ -215,6 +215,18 @@ mod tests {
     }
 
     #[test]
+    fn a_silent_node_is_retried_only_if_it_is_the_named_leader() {
+        let silent_after = |named: u64, may_retry| {
+            let mut candidates = Candidates { silent: Some(NodeId(2)), ..Candidates::new() };
+            candidates.set_named(Some(NodeId(named)), may_retry);
+            candidates.silent.is_some()
+        };
+        assert!(!silent_after(2, true));
+        assert!(silent_after(2, false));
+        assert!(silent_after(3, true));
+    }
+
+    #[test]
     fn a_silent_node_is_not_tried_as_the_leader() {
         let mut candidates = Candidates { silent: Some(NodeId(2)), ..Candidates::new() };
         let mut next = |named: Option<u64>, leader: u64| {
