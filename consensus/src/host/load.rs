@@ -7,7 +7,8 @@
 //! | steady | with the next entry or tick | as they learn of it |
 //! | busy | with the next entry or heartbeat | in batches, for all groups of the host |
 //!
-//! A message for each commit would double the messages and the wake-ups of a write.
+//! A message for each commit would double the messages and the wake-ups of a write. If a commit
+//! arrives with a new entry, the node applies it in its next turn, usually after that entry's sync.
 
 use std::collections::BTreeSet;
 

@@ -27,7 +27,8 @@ pub async fn in_one_turn<F: Future>(work: F) -> F::Output {
         rings.push(RingOnDrop(host));
     }
     if !rings.is_empty() {
-        // Requests that have arrived together share the turn, too.
+        // Requests that have arrived together share the turn, too. Unlike a single put, a batch
+        // also yields on a quiet node: its items cost far more than the wake-up.
         tokio::task::yield_now().await;
     }
     drop(rings);
