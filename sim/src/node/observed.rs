@@ -358,6 +358,16 @@ fn record_committed(
             continue;
         };
         let stored = StoredItem::open(value, key).map_err(unreadable)?;
+        if value[0] == stator_storage::item::FORMAT {
+            world.coverage.add("items stored with their size", 1);
+            let size = StoredItem::size_in(value.clone(), key).map_err(unreadable)?;
+            if stored.item.stored_size() != Ok(size as usize) {
+                return Err((
+                    "no_fault",
+                    format!("an item has the wrong size {size} in its header"),
+                ));
+            }
+        }
         invariants.eventual_reads.committed(entry.index, key, Some(&stored.item));
         if !stored.stamp.region.is_local() {
             invariants.merged += 1;
