@@ -12,7 +12,7 @@ use stator_client::Item;
 use stator_files::grid;
 pub use stator_server_base::advice::units::{duration, exact_duration, fine_duration, size};
 use stator_server_base::advice::{IS_UNOPTIMIZED, unoptimized};
-pub use stator_server_base::advice::{counted, time};
+pub use stator_server_base::advice::{counted, first_second, time};
 
 use super::stop::StopSource;
 

@@ -2,7 +2,7 @@
 
 use jiff::{Span, SpanRelativeTo, Timestamp};
 
-use crate::output::time;
+use crate::output::{first_second, time};
 
 /// Parses a time with its zone, or a time before now. Returns milliseconds since the Unix epoch.
 pub(crate) fn parse(text: &str) -> Result<u64, String> {
@@ -19,9 +19,9 @@ pub(super) fn exact(ms: u64) -> String {
 
 /// Formats the ends of a window, so that both are inside it: as whole seconds, if it contains one.
 pub(crate) fn window(earliest_ms: u64, latest_ms: u64) -> [String; 2] {
-    match earliest_ms.checked_next_multiple_of(1000).filter(|ms| *ms <= latest_ms) {
-        Some(second_ms) => [second_ms, latest_ms].map(time),
-        None => [earliest_ms, latest_ms].map(exact),
+    match first_second(earliest_ms) {
+        second_ms if second_ms <= latest_ms => [second_ms, latest_ms].map(time),
+        _ => [earliest_ms, latest_ms].map(exact),
     }
 }
 

@@ -15,7 +15,7 @@ use super::{NOTE_AFTER, POLL_EVERY, consistent, describe, note_regions, skipped,
 use crate::backup::note_shared_disk;
 use crate::copies::{self, TableSetting};
 use crate::endpoints::{Connection, Endpoints};
-use crate::output::{Failure, Output, note, time};
+use crate::output::{Failure, Output, first_second, note, time};
 
 /// How long `--wait` waits for replicas that exist, but are not copies.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -160,7 +160,7 @@ impl Update {
         let recovery = request.send().await;
         let recovery = recovery.map_err(|error| connection.table_failure(error, &self.table))?;
         if days.is_some() {
-            let (name, earliest) = (&self.table, time(recovery.earliest_ms.next_multiple_of(1000)));
+            let (name, earliest) = (&self.table, time(first_second(recovery.earliest_ms)));
             note(format_args!(
                 "`stator restore {name}` can restore the moments from {earliest} on."
             ));

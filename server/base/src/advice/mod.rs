@@ -177,6 +177,12 @@ pub fn time(ms: u64) -> String {
     at.unwrap_or(jiff::Timestamp::MAX).to_string()
 }
 
+/// Rounds the start of a period up, so that [`time`] shows a moment inside the period.
+#[must_use]
+pub fn first_second(start_ms: u64) -> u64 {
+    start_ms.div_ceil(1000).saturating_mul(1000)
+}
+
 /// The name of a partition for people, such as `music/0`.
 #[must_use]
 pub fn partition_name(partition: &PartitionDescription) -> String {

@@ -9,7 +9,7 @@ use stator_model::api::{
     UpdateContinuousBackups,
 };
 use stator_model::{Error, Result};
-use stator_server_data::advice::counted;
+use stator_server_data::advice::{counted, first_second};
 
 use super::backups::{creation_form, restore_begun, shared_disk_note, table_field};
 use crate::Reply;
@@ -47,8 +47,7 @@ pub(crate) async fn show(visit: &Visit<'_>, name: &str) -> Result<Page> {
 }
 
 fn describe(state: &ContinuousBackupsAnswer) -> Markup {
-    // Pages show whole seconds, and the first one that they name must be restorable.
-    let earliest_ms = state.earliest_ms.div_ceil(1000).saturating_mul(1000);
+    let earliest_ms = first_second(state.earliest_ms);
     html! {
         @if let Some(days) = state.recovery_days {
             h2 { "Point-in-time recovery keeps " (counted(days, "day")) }
