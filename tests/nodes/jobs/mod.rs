@@ -4,10 +4,11 @@
 //! [`stages`]: the requests and the checks. [`model`]: the expected items. [`api`]: retries.
 //! [`store`]: the backup store and its faults. [`crashes`]: the faults of nodes.
 //! [`journal`]: the events that a failed run prints. [`exported`]: the files of an export.
-//! [`schedule`]: a run with scheduled backups.
+//! [`schedule`]: a run with scheduled backups. [`dropped_archive`]: recovery ends during a split.
 
 pub(crate) mod api;
 mod crashes;
+pub(crate) mod dropped_archive;
 mod exported;
 pub(crate) mod journal;
 mod model;
