@@ -65,7 +65,7 @@ impl<T: CatalogTransport> CatalogClient<T> {
     }
 
     /// Reads a table without the records of its partitions.
-    pub(crate) async fn bare_table(&self, name: &str) -> Result<Option<TableRecord>> {
+    pub async fn bare_table(&self, name: &str) -> Result<Option<TableRecord>> {
         let item = self.get(record_key(kind_of(name), name)).await?;
         item.as_ref().map(TableRecord::from_item).transpose()
     }

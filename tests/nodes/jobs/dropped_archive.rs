@@ -1,5 +1,5 @@
-//! Two tables split while the backup store refuses their uploads, and one then turns recovery off.
-//! Its parent must give up. The other parent must retry, so that its table has no gap (R74).
+//! Three tables split while the backup store refuses their uploads. One then turns recovery off, and
+//! one off and on again. Their parents must give up. The third must retry, and leave no gap (R74).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,15 +9,14 @@ use object_store::ObjectStore;
 use stator::Client;
 use tokio::time::sleep;
 
-use super::store::FailingStore;
+use super::store::{FailingStore, StoreCall};
 use crate::cluster::{NODE_OF_OTHER_REGION, Prepare};
 use crate::round::within;
 use crate::scenario::{self, Step, Steps};
 use crate::unrecorded_split::client_of;
 use crate::vectors::text;
 
-const KEPT: &str = "kept";
-const DROPPED: &str = "dropped";
+const TABLES: [&str; 3] = ["kept", "dropped", "renewed"];
 /// A parent retries several times in this period.
 const WATCH: Duration = Duration::from_secs(5);
 
@@ -34,27 +33,40 @@ pub(crate) fn run() -> bool {
 async fn operate(steps: Steps, store: FailingStore) -> Result<(), String> {
     steps.lock().push_back(Step::Lose(NODE_OF_OTHER_REGION));
     let client = client_of(1);
-    try_join_all([KEPT, DROPPED].map(|table| create(&client, table))).await?;
-    store.refuse_puts(true);
-    try_join_all([KEPT, DROPPED].map(|table| split(&client, table))).await?;
-    expect_calls(&store, [true, true]).await?;
+    let archives = try_join_all(TABLES.map(|table| create(&client, &store, table))).await?;
+    store.refuse_puts(Some("/archives/"));
+    try_join_all(TABLES.map(|table| write_and_split(&client, table))).await?;
+    // The children only read, until their parent has ended.
+    expect_calls(&store, &archives, StoreCall::is_write, [true; 3]).await?;
 
-    let disable = client.update_continuous_backups().table_name(DROPPED).enabled(false);
-    disable.send().await.map_err(text)?;
-    within("one parent gives up", || expect_calls(&store, [true, false])).await?;
-    store.refuse_puts(false);
-    await_upload(&client, KEPT).await
+    let [kept, dropped, renewed] = TABLES;
+    for (table, is_on) in [(dropped, false), (renewed, false), (renewed, true)] {
+        set_recovery(&client, table, is_on).await?;
+    }
+    let have_ended = || expect_calls(&store, &archives, |_| true, [true, false, false]);
+    within("two parents give up", have_ended).await?;
+    store.refuse_puts(None);
+    try_join_all([kept, renewed].map(|table| await_upload(&client, table))).await.map(drop)
 }
 
-/// Creates a table with recovery. Its stream keeps a split parent.
-async fn create(client: &Client, table: &str) -> Result<(), String> {
+/// Creates a table with recovery, and with a stream that keeps a split parent. Returns the id that
+/// is in the names of its archive's objects.
+async fn create(client: &Client, store: &FailingStore, table: &str) -> Result<String, String> {
     scenario::create_with_stream(client, table).await?;
-    let enable = client.update_continuous_backups().table_name(table).enabled(true);
-    enable.send().await.map_err(text)?;
-    await_upload(client, table).await
+    set_recovery(client, table, true).await?;
+    await_upload(client, table).await?;
+    let (names, folder) = (store.names().await, format!("/tables/{table}/"));
+    let id = names.iter().find_map(|name| name.split_once(&folder)?.1.strip_suffix(".json"));
+    id.map(str::to_owned).ok_or_else(|| format!("{table} has no description: {names:?}"))
 }
 
-async fn split(client: &Client, table: &str) -> Result<(), String> {
+async fn set_recovery(client: &Client, table: &str, is_on: bool) -> Result<(), String> {
+    let update = client.update_continuous_backups().table_name(table).enabled(is_on);
+    update.send().await.map(drop).map_err(text)
+}
+
+async fn write_and_split(client: &Client, table: &str) -> Result<(), String> {
+    client.put_item().table_name(table).item("id", "last").send().await.map_err(text)?;
     // A stream that began before the cluster reached its newest format is fixed.
     client.update_splits().table_name(table).release_streams(true).send().await.map_err(text)?;
     client.split_table().table_name(table).partitions(2).send().await.map_err(text)?;
@@ -77,11 +89,17 @@ async fn await_upload(client: &Client, table: &str) -> Result<(), String> {
     within("recovery covers the present", is_covered).await
 }
 
-/// Checks whether the nodes call the store for the kept table, and for the dropped one.
-async fn expect_calls(store: &FailingStore, expected: [bool; 2]) -> Result<(), String> {
+/// Checks for which of the archives the nodes make such calls.
+async fn expect_calls(
+    store: &FailingStore,
+    archives: &[String],
+    counts: fn(&StoreCall) -> bool,
+    expected: [bool; 3],
+) -> Result<(), String> {
     let earlier = store.call_count();
     sleep(WATCH).await;
     let calls = store.calls().split_off(earlier);
-    let found = [KEPT, DROPPED].map(|table| calls.iter().any(|it| it.name.contains(table)));
+    let is_called = |id: &String| calls.iter().any(|it| counts(it) && it.name.contains(id));
+    let found = Vec::from_iter(archives.iter().map(is_called));
     if found == expected { Ok(()) } else { Err(format!("{found:?}, not {expected:?}: {calls:?}")) }
 }

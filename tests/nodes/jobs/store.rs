@@ -75,7 +75,8 @@ struct StoreState {
     stage: Option<Stage>,
     /// The deletion of an object fails if its name contains this.
     protected: Option<&'static str>,
-    refuses_puts: bool,
+    /// The put of an object fails if its name contains this.
+    refused: Option<&'static str>,
     seen_kinds: BTreeSet<(Option<Stage>, String)>,
 }
 
@@ -87,7 +88,7 @@ impl FailingStore {
             failures: 0,
             stage: None,
             protected: None,
-            refuses_puts: false,
+            refused: None,
             seen_kinds: BTreeSet::new(),
         };
         Self { objects: Arc::default(), faults, state: Arc::new(Mutex::new(state)), journal }
@@ -108,8 +109,8 @@ impl FailingStore {
         self.state.lock().protected = part;
     }
 
-    pub(crate) fn refuse_puts(&self, refuses: bool) {
-        self.state.lock().refuses_puts = refuses;
+    pub(crate) fn refuse_puts(&self, part: Option<&'static str>) {
+        self.state.lock().refused = part;
     }
 
     pub(super) fn calls(&self) -> Vec<StoreCall> {
@@ -153,10 +154,11 @@ impl FailingStore {
         let mut state = self.state.lock();
         let (number, stage) = (state.calls.len(), state.stage);
         let is_new = state.seen_kinds.insert((stage, call.kind()));
-        let is_protected = state.protected.is_some_and(|part| call.name.contains(part));
+        let [is_protected, is_refused] = [state.protected, state.refused]
+            .map(|part| part.is_some_and(|part| call.name.contains(part)));
         let fault = match self.faults {
             _ if is_protected && call.verb == "delete" => Some(Timing::BeforeEffect),
-            _ if state.refuses_puts && call.verb == "put" => Some(Timing::BeforeEffect),
+            _ if is_refused && call.verb == "put" => Some(Timing::BeforeEffect),
             Faults::EachKind if is_new => {
                 Some(state.rng.pick(&[Timing::BeforeEffect, Timing::AfterEffect]))
             }

@@ -49,7 +49,7 @@ impl Uploader {
         let progress = self.parent.take();
         let origin = leader.origin().ok_or(Failure::Replica)?;
         let folder = names::partition(&archive.folder, origin.first_hash, origin.last_hash);
-        // The parent writes the object before it ends, so read in the opposite order.
+        // A parent writes no object after it has ended, so read in the opposite order.
         let uploads = leader.parent_uploads(&origin);
         leader.check_store(&archive).await?;
         match End::new(index, closed_ms).get(leader.store()?, &folder).await {
@@ -70,7 +70,7 @@ impl Uploader {
             Err(error) if error.is_temporary() => return Err(error.into()),
             _ => {}
         }
-        // The table has dropped the archive. Wait for the new settings, and report no gap.
+        // If the table has dropped the archive, wait for the new settings, and report no gap.
         if leader.is_dropped(&archive).await {
             return Err(Failure::Replica);
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use stator_catalog::records::TableRecord;
 use stator_model::limits::LOGGED_WRITE_BYTES_MAX;
 use stator_replicas::Replica;
 use stator_replicas::upkeep::UpkeepService;
@@ -43,11 +44,15 @@ impl UpkeepService for Service {
         folder: &'a str,
     ) -> BoxFuture<'a, bool> {
         Box::pin(async move {
-            // A cached record may be older than the archive.
             let (spec, cx) = (&replica.spec, self.background_context(TIMEOUT));
-            let record = self.records.table_record(&spec.table_name, &cx).await.ok().flatten();
-            record.is_some_and(|it| {
-                it.id == spec.table_id && it.settings.archive.is_none_or(|it| it.folder != folder)
+            let Ok(own) = Settings::read(self.engine.as_ref(), spec.group) else { return false };
+            // Each parent asks at each retry, so this must not read the records of all partitions.
+            let record = self.records.client(&cx).bare_table(&spec.table_name).await.ok().flatten();
+            // After a lost quorum, the catalog can be older than the archive.
+            record.is_some_and(|TableRecord { id, settings, .. }| {
+                id == spec.table_id
+                    && settings.version >= own.version
+                    && settings.archive.is_none_or(|it| it.folder != folder)
             })
         })
     }
