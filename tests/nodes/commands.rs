@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::process::ExitCode;
 use std::thread;
 
+use stator_storage::mutation::Mutation;
 use stator_test_workload::runner::{Runner, Trial, verdict};
 
 use crate::{
@@ -21,6 +22,7 @@ expected parts of the names that --list shows, or one of these commands:
   jobs splits              a short run of jobs with splits
   jobs mutations           the runs that find the bugs planted in jobs
   mixed mutations FROM TO  the first of these seeds that finds each bug planted in whole nodes
+  mixed BUG FROM TO        the same for one of them, such as ClosingForgotten
   steps [CHANGE FROM TO]   stop the controller after each step of each change, or after these
   mutations                the runs that find all planted bugs
   replay SEED              run a seed twice, and compare the traces
@@ -87,10 +89,7 @@ pub(crate) fn run() -> ExitCode {
 fn parse(words: &[&str]) -> Result<Option<Scenario>, String> {
     let with_seeds =
         |run: fn(Range<u64>) -> bool, from: &str, to: &str| -> Result<Scenario, String> {
-            let seeds = number(from)?..number(to)?;
-            if seeds.is_empty() {
-                return Err(format!("there is no seed from {from} to below {to}"));
-            }
+            let seeds = seeds(from, to)?;
             Ok(Box::new(move || run(seeds)))
         };
     let scenario: Scenario = match *words {
@@ -102,7 +101,10 @@ fn parse(words: &[&str]) -> Result<Option<Scenario>, String> {
             Box::new(move || jobs::fail_each_call(call..call + 1))
         }
         ["jobs", "schedules", from, to] => with_seeds(jobs::run_schedules, from, to)?,
-        ["mixed", "mutations", from, to] => with_seeds(mixed::find_bugs, from, to)?,
+        ["mixed", bug, from, to] => {
+            let (bugs, seeds) = (bugs_named(bug)?, seeds(from, to)?);
+            Box::new(move || mixed::find_bugs(bugs, seeds))
+        }
         ["steps"] => Box::new(|| mixed::stop_at_steps("", 1..usize::MAX)),
         ["steps", change, from, to] => {
             let (change, steps) = (change.to_owned(), number(from)? as usize..number(to)? as usize);
@@ -132,6 +134,20 @@ fn parse(words: &[&str]) -> Result<Option<Scenario>, String> {
         _ => return Err(USAGE.to_owned()),
     };
     Ok(Some(scenario))
+}
+
+fn bugs_named(name: &str) -> Result<&'static [Mutation], String> {
+    let all = Mutation::IN_WHOLE_NODES;
+    match all.iter().position(|bug| format!("{bug:?}") == name) {
+        Some(at) => Ok(&all[at..=at]),
+        None if name == "mutations" => Ok(all),
+        None => Err(format!("expected mutations or one of {all:?}")),
+    }
+}
+
+fn seeds(from: &str, to: &str) -> Result<Range<u64>, String> {
+    let seeds = Some(number(from)?..number(to)?).filter(|it| !it.is_empty());
+    seeds.ok_or_else(|| format!("there is no seed from {from} to below {to}"))
 }
 
 fn number(text: &str) -> Result<u64, String> {

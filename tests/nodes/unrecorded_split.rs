@@ -70,15 +70,7 @@ async fn reserve(client: &Client) -> Result<(), String> {
     let text = |error: stator::Error| error.to_string();
     let state = client.describe_splits().table_name(TABLE).send().await.map_err(text)?;
     if state.wanted_partitions.is_none() {
-        // A stream that began before the cluster reached its newest format is fixed.
-        client
-            .update_splits()
-            .table_name(TABLE)
-            .release_streams(true)
-            .send()
-            .await
-            .map_err(text)?;
-        client.split_table().table_name(TABLE).partitions(2).send().await.map_err(text)?;
+        scenario::order_split(client, TABLE).await.map_err(text)?;
     }
     if state.splitting == 1 { Ok(()) } else { Err(format!("{state:?}")) }
 }

@@ -67,9 +67,7 @@ async fn set_recovery(client: &Client, table: &str, is_on: bool) -> Result<(), S
 
 async fn write_and_split(client: &Client, table: &str) -> Result<(), String> {
     client.put_item().table_name(table).item("id", "last").send().await.map_err(text)?;
-    // A stream that began before the cluster reached its newest format is fixed.
-    client.update_splits().table_name(table).release_streams(true).send().await.map_err(text)?;
-    client.split_table().table_name(table).partitions(2).send().await.map_err(text)?;
+    scenario::order_split(client, table).await.map_err(text)?;
     let has_split = || async {
         let state = client.describe_splits().table_name(table).send().await.map_err(text)?;
         if state.wanted_partitions.is_none() { Ok(()) } else { Err(format!("{state:?}")) }

@@ -46,12 +46,12 @@ pub(super) async fn play(seed: u64, steps: Steps, user: User) -> Result<(), Stri
     owner.await_backups("its expiry", |arns| !arns.contains(&first[0])).await?;
 
     // The newest backup outlives its retention while the store refuses newer ones.
-    user.store.refuse_puts(Some(""));
+    user.store.refuse_all_puts(true);
     user.await_finding(OVERDUE, true).await?;
     let kept = owner.await_backups("one kept backup", |arns| arns.len() == 1).await?;
     *user.backup.lock() = (kept[0].clone(), user.items());
     user.change_items().await?;
-    user.store.refuse_puts(None);
+    user.store.refuse_all_puts(false);
     user.run(Stage::Restore).await?;
     let copy = user.client.describe_backup_schedule().table_name("restored").send().await;
     assert_eq!(copy.map_err(|it| it.to_string())?.interval_ms, None, "a copy has no schedule");

@@ -109,8 +109,12 @@ impl FailingStore {
         self.state.lock().protected = part;
     }
 
-    pub(crate) fn refuse_puts(&self, part: Option<&'static str>) {
+    pub(super) fn refuse_puts(&self, part: Option<&'static str>) {
         self.state.lock().refused = part;
+    }
+
+    pub(crate) fn refuse_all_puts(&self, is_on: bool) {
+        self.refuse_puts(is_on.then_some(""));
     }
 
     pub(super) fn calls(&self) -> Vec<StoreCall> {

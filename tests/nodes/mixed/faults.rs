@@ -140,7 +140,7 @@ fn set(site: &Site, ActiveFault(fault, host): ActiveFault, is_on: bool) {
         Fault::FullDisk if is_on => site.step(Step::FailEngine(host)),
         Fault::FullDisk => site.step(Step::LeaveFree(host, 1 << 39)),
         Fault::LostEngine => site.step(if is_on { Step::Crash(host) } else { Step::Rebuild(host) }),
-        Fault::StoreDown => site.store.refuse_puts(is_on.then_some("")),
+        Fault::StoreDown => site.store.refuse_all_puts(is_on),
         Fault::ReceiverDown => site.receiver.set_down(is_on),
     }
 }

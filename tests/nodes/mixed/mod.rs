@@ -130,15 +130,17 @@ pub(crate) fn stop_at_steps(filter: &str, steps: Range<usize>) -> bool {
     failed.into_inner() == 0
 }
 
-/// Plants each bug that needs whole nodes, and runs these seeds until one fails. Returns whether
-/// each bug was found by a seed that passes without it.
-pub(crate) fn find_bugs(seeds: Range<u64>) -> bool {
+/// Plants each of the bugs, and runs these seeds until one fails. Returns whether each bug was found
+/// by a seed that passes without it.
+pub(crate) fn find_bugs(bugs: &[Mutation], seeds: Range<u64>) -> bool {
     let find = |bug: Mutation| {
         let first = Mutex::new(None::<(u64, String)>);
         on_all_processors(seeds.clone().take_while(|_| first.lock().is_none()), |seed| {
+            let begun = Instant::now();
             plant(Some(bug));
             let (broken, _) = run(Plan::draw(seed));
             plant(None);
+            println!("mixed {seed} with {bug:?}: took {:.1} s", begun.elapsed().as_secs_f64());
             if let Some(why) = broken.err().filter(|_| run(Plan::draw(seed)).0.is_ok()) {
                 let mut first = first.lock();
                 *first = first.take().into_iter().chain([(seed, why)]).min();
@@ -151,7 +153,7 @@ pub(crate) fn find_bugs(seeds: Range<u64>) -> bool {
         }
         first.is_some()
     };
-    Mutation::IN_WHOLE_NODES.iter().filter(|bug| !find(**bug)).count() == 0
+    bugs.iter().filter(|bug| !find(**bug)).count() == 0
 }
 
 /// Runs a plan, and prints its result.
