@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!  plan ─▶ tables ─▶ writers, changes and faults at once ─▶ all receivers equal their tables
-//!       ─▶ in some seeds an outage or a loss, which the status must report ─▶ all is deleted, and nothing is left
+//!       ─▶ in some seeds interrupted changes, and an outage or a loss that the status must report
+//!       ─▶ all is deleted, and nothing is left
 //! ```
 //!
 //! A second kind of run has one change, and stops the controller after one of its steps.
@@ -37,7 +38,7 @@ use tokio::time::sleep;
 
 use self::faults::beside;
 use self::plan::{Change, Fault, Feature, Plan, Sizes, scaled};
-use self::site::{Site, Storages};
+use self::site::{Site, Storages, Table};
 use crate::cluster::{NODE_OF_OTHER_REGION, Prepare, address, region_name, transport_to};
 use crate::jobs::journal::Journal;
 use crate::jobs::store::FailingStore;
@@ -50,6 +51,9 @@ pub(crate) const SEEDS: [u64; 2] = [184, 816];
 /// Changes and faults begin in this time.
 const EVENTS_MS: u64 = 8_000;
 const CHANGES: usize = 8;
+/// The number of changes in [`interrupt_changes`], and the last step that a crash may follow.
+const INTERRUPTIONS: usize = 4;
+const LAST_STEP: usize = 4;
 /// So many seeds must reach each change and fault, and the report of each outage.
 const SEEDS_FOR_COVERAGE: usize = 200;
 /// The ways to stop a controller, and whether the tables are plain.
@@ -68,8 +72,8 @@ struct Coverage {
     reported: BTreeSet<Fault>,
     /// Whether a trigger has lost changes.
     has_lost: bool,
-    /// In a run with one change: whether an item was locked when the controller stopped. `None` if
-    /// the change has ended before that step.
+    /// Whether an item was locked when [`stop_at_step`] stopped the controller. `None` if each change
+    /// has ended before its step.
     stop: Option<bool>,
 }
 
@@ -86,14 +90,17 @@ pub(crate) fn run_seeds(seeds: impl IntoIterator<Item = u64>) -> bool {
         all.lock().faults.extend(own.faults);
         all.lock().reported.extend(own.reported);
         all.lock().has_lost |= own.has_lost;
+        *all.lock().stop.get_or_insert(false) |= own.stop == Some(true);
     });
-    let Coverage { changes, faults, reported, has_lost, .. } = &*all.lock();
+    let Coverage { changes, faults, reported, has_lost, stop } = &*all.lock();
     let reached = [changes.len(), faults.len(), reported.len()];
     let is_covered = count < SEEDS_FOR_COVERAGE
-        || (*has_lost && reached == [Change::ALL.len(), Fault::ALL.len(), Fault::LASTING.len()]);
+        || (*has_lost
+            && *stop == Some(true)
+            && reached == [Change::ALL.len(), Fault::ALL.len(), Fault::LASTING.len()]);
     if !is_covered {
         println!("THE SEEDS REACH ONLY {changes:?} and {faults:?}");
-        println!("reported outages: {reported:?}; a loss: {has_lost}");
+        println!("reported outages: {reported:?}; a loss: {has_lost}; a lock at a stop: {stop:?}");
     }
     let failed = failed.into_inner();
     println!("{count} seeds, {failed} failed");
@@ -134,21 +141,21 @@ pub(crate) fn stop_at_steps(filter: &str, steps: Range<usize>) -> bool {
 /// by a seed that passes without it.
 pub(crate) fn find_bugs(bugs: &[Mutation], seeds: Range<u64>) -> bool {
     let find = |bug: Mutation| {
-        let first = Mutex::new(None::<(u64, String)>);
+        let first = Mutex::new(None);
         on_all_processors(seeds.clone().take_while(|_| first.lock().is_none()), |seed| {
-            let begun = Instant::now();
+            let (name, plan) = (format!("mixed {seed}"), Plan::draw(seed));
             plant(Some(bug));
-            let (broken, _) = run(Plan::draw(seed));
+            let broken =
+                check(&format!("{name} with {bug:?}"), &plan, seeds.end - seeds.start == 1);
             plant(None);
-            println!("mixed {seed} with {bug:?}: took {:.1} s", begun.elapsed().as_secs_f64());
-            if let Some(why) = broken.err().filter(|_| run(Plan::draw(seed)).0.is_ok()) {
+            if broken.is_none() && check(&name, &plan, false).is_some() {
                 let mut first = first.lock();
-                *first = first.take().into_iter().chain([(seed, why)]).min();
+                *first = first.iter().copied().chain([seed]).min();
             }
         });
-        let first = first.lock().take();
-        match &first {
-            Some((seed, why)) => println!("{bug:?}: found by seed {seed}: {why:.300}"),
+        let first = *first.lock();
+        match first {
+            Some(seed) => println!("{bug:?}: found by seed {seed}"),
             None => println!("{bug:?}: NOT FOUND by the seeds {seeds:?}"),
         }
         first.is_some()
@@ -200,11 +207,19 @@ async fn play(site: &Site) -> Result<Coverage, String> {
     checks::converge(site).boxed().await?;
     let events = match site.plan.only {
         None => mix(site).map_ok(|()| None).boxed(),
-        Some((change, step)) => stop_at_step(site, change, step).boxed(),
+        Some((change, step)) => {
+            let table = site.lasting_tables().remove(0);
+            stop_at_step(site, table, vec![Change::Split, change], site.plan.faults[0], step)
+                .boxed()
+        }
     };
-    let stop = beside(writers::run(site).boxed(), events).await?;
+    let mut stop = beside(writers::run(site).boxed(), events).await?;
     site.note("ALL WORK MUST END");
     checks::converge(site).boxed().await?;
+    if site.plan.interrupts_changes() {
+        stop = beside(writers::run(site).boxed(), interrupt_changes(site).boxed()).await?;
+        checks::converge(site).boxed().await?;
+    }
     let mut reported = BTreeSet::new();
     if let Some(fault) = site.plan.lasting {
         reported.extend(outage::run(site, fault).boxed().await?.then_some(fault));
@@ -259,7 +274,7 @@ async fn set_up(site: &Site) -> Result<(), String> {
 async fn mix(site: &Site) -> Result<(), String> {
     let change = |_| async {
         site.pause_below(EVENTS_MS).await;
-        match site.pick(&site.plan.changes).zip(site.pick(&site.lasting_tables())) {
+        match draw_change(site) {
             Some((change, table)) => changes::make(site, change, table).await,
             None => Ok(()),
         }
@@ -270,29 +285,48 @@ async fn mix(site: &Site) -> Result<(), String> {
     try_join3(try_join_all((0..CHANGES).map(change)), faults, time).await.map(drop)
 }
 
-/// Makes a change beside a split, and stops the controller after one of their steps. Returns
+fn draw_change(site: &Site) -> Option<(Change, Arc<Table>)> {
+    site.pick(&site.plan.changes).zip(site.pick(&site.lasting_tables()))
+}
+
+/// Interrupts random changes, one at a time. The faults of [`mix`] rarely stop a short job at the
+/// right step while items are locked. Returns [`Coverage::stop`].
+async fn interrupt_changes(site: &Site) -> Result<Option<bool>, String> {
+    let mut stop = None;
+    for (change, table) in (0..INTERRUPTIONS).map_while(|_| draw_change(site)) {
+        let step = site.draw(|rng| 1 + rng.index(LAST_STEP));
+        stop = stop.max(stop_at_step(site, table, vec![change], Fault::StopAll, step).await?);
+    }
+    Ok(stop)
+}
+
+/// Makes changes side by side, and stops the controller after one of their steps. Returns
 /// [`Coverage::stop`].
-async fn stop_at_step(site: &Site, change: Change, step: usize) -> Result<Option<bool>, String> {
+async fn stop_at_step(
+    site: &Site,
+    table: Arc<Table>,
+    kinds: Vec<Change>,
+    fault: Fault,
+    step: usize,
+) -> Result<Option<bool>, String> {
     // A crash amid transactions leaves their locks for two seconds.
-    let table = site.lasting_tables().remove(0);
     site.focus_on(&table);
     sleep(Duration::from_millis(100)).await;
     faults::end(site, faults::begin(site, Fault::StopAll, 0)).await?;
     let host = faults::next_controller(site).await?;
-    let split = changes::make(site, Change::Split, table.clone());
-    let both = try_join(split, changes::make(site, change, table));
-    let changed = match select(both, faults::await_steps(site, step).boxed()).await {
+    let all = try_join_all(kinds.into_iter().map(|it| changes::make(site, it, table.clone())));
+    let changed = match select(all, faults::await_steps(site, step).boxed()).await {
         Either::Left((ended, _)) => return ended.map(|_| None),
         Either::Right(((), running)) => running,
     };
     let is_locked = checks::find_lock(site).is_some();
-    let fault = async {
+    let stop = async {
         // A node that leaves is not disturbed.
         let _turn = site.turn.lock().await;
         let host = if site.api.hosts().contains(&host) { host } else { 3 };
-        let active = faults::begin(site, site.plan.faults[0], host);
+        let active = faults::begin(site, fault, host);
         sleep(Duration::from_secs(1)).await;
         faults::end(site, active).await
     };
-    try_join(changed, fault).await.map(|_| Some(is_locked))
+    try_join(changed, stop).await.map(|_| Some(is_locked))
 }

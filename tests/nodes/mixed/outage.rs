@@ -2,6 +2,7 @@
 //! still split.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -29,6 +30,7 @@ pub(super) async fn run(site: &Site, fault: Fault) -> Result<bool, String> {
     };
     let (mut affected, mut others): (Vec<_>, Vec<_>) =
         site.lasting_tables().into_iter().partition(depends);
+    others.retain(|table| fault != Fault::StoreDown || !table.may_keep_archive.load(Relaxed));
     // An outage of the store also meets a recovery that has only done its first step.
     others.sort_by(|one, other| one.name.cmp(&other.name));
     let new = (fault == Fault::StoreDown && others.len() > 1).then(|| others.remove(0));

@@ -230,6 +230,13 @@ impl Plan {
         }
     }
 
+    /// Whether more changes follow the random faults, while a crash has left items locked.
+    pub(super) fn interrupts_changes(&self) -> bool {
+        self.only.is_none()
+            && self.has(Feature::Transactions)
+            && self.faults.contains(&Fault::StopAll)
+    }
+
     pub(super) fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
     }
