@@ -46,8 +46,9 @@ use crate::on_all_processors;
 use crate::scenario::{self, Step};
 use crate::vectors::text;
 
-/// The seeds that `cargo test` runs. They are small, and together have all features.
-pub(crate) const SEEDS: [u64; 2] = [184, 816];
+/// The seeds that `cargo test` runs. They are small, and together have all features. The last one
+/// also interrupts changes.
+pub(crate) const SEEDS: [u64; 3] = [184, 816, 883];
 /// Changes and faults begin in this time.
 const EVENTS_MS: u64 = 8_000;
 const CHANGES: usize = 8;
