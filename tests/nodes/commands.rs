@@ -42,6 +42,7 @@ fn tests() -> Vec<Trial> {
         test("jobs::faults", || jobs::run_seeds(jobs::SEEDS)),
         test("jobs::splits", jobs::run_split_archive),
         test("jobs::dropped_archive", jobs::dropped_archive::run),
+        test("jobs::ended_backup", jobs::ended_backup::run),
         test("jobs::schedules", || jobs::run_schedules(jobs::SEEDS)),
         test("jobs::calls", || jobs::fail_each_call(0..usize::MAX)).with_ignored_flag(true),
         test("mixed::seeds", || mixed::run_seeds(mixed::SEEDS)),

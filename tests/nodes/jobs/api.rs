@@ -14,7 +14,7 @@ use crate::cluster::address;
 
 /// Longer than a node's own deadline, so that no request is still running when it is repeated.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
-/// A backup whose request has crashed delays the next one for two minutes.
+/// A backup whose request has crashed delays its table's deletion for two minutes.
 const PATIENCE: Duration = Duration::from_secs(150);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 

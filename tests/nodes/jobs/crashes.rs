@@ -15,7 +15,7 @@ pub(super) struct Crashes {
     rng: Rng,
     steps: Steps,
     /// Whether a node may crash before a new backup has its record. Few seeds allow that, because
-    /// the next backup then waits for two minutes.
+    /// its table then keeps the archive for two minutes.
     may_abandon_backup: bool,
     pub(super) count: usize,
 }

@@ -5,10 +5,12 @@
 //! [`store`]: the backup store and its faults. [`crashes`]: the faults of nodes.
 //! [`journal`]: the events that a failed run prints. [`exported`]: the files of an export.
 //! [`schedule`]: a run with scheduled backups. [`dropped_archive`]: recovery ends during a split.
+//! [`ended_backup`]: a backup is deleted while the store is down.
 
 pub(crate) mod api;
 mod crashes;
 pub(crate) mod dropped_archive;
+pub(crate) mod ended_backup;
 mod exported;
 pub(crate) mod journal;
 mod model;

@@ -1,7 +1,8 @@
 //! CreateBackup, DescribeBackup, ListBackups and DeleteBackup.
 //!
 //! A backup in progress is listed in its table's record, which keeps the archive going and delays a
-//! deletion. Its own record is written once its moment is fixed.
+//! deletion. Its own record is written once its moment is fixed. A failed request stays listed for
+//! two minutes, so that a repeated one finds the archive that the partitions are taking up.
 
 use std::sync::Arc;
 

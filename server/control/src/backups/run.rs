@@ -18,7 +18,7 @@ use stator_server_data::context::CallContext;
 use self::completion::RunningChecks;
 use super::Backups;
 use super::archive::definition_of;
-use super::plan::{self, ArchiveStep, LAST};
+use super::plan::{self, ArchiveStep, BackupStep, LAST};
 use super::record::{ArchiveRecord, BackupRecord, Stored};
 use crate::jobs::{self, CATALOG_TIMEOUT, Job};
 use crate::status::backups::DAY_MS;
@@ -109,6 +109,11 @@ impl ArchiveRun<'_> {
             self.memory.is_copied |= is_copied;
         }
         if self.memory.described.as_ref() != Some(self.table) {
+            // The store may be down, and ended backups must not make the table wait for it.
+            let left = self.without_ended(archive).await?;
+            if left != *archive {
+                return self.set(Some(left)).await;
+            }
             match self.describe(&self.record_archive(archive, None).await?).await {
                 Err(lost) if lost.code() == Some(ErrorCode::BackupDamaged) => {
                     let cx = self.context();
@@ -142,6 +147,20 @@ impl ArchiveRun<'_> {
             return self.set(Some(left)).await;
         }
         Ok(left.backups.is_empty() && is_copied)
+    }
+
+    /// The archive without the backups that need their table no more.
+    async fn without_ended(&self, archive: &ArchiveSetting) -> Result<ArchiveSetting> {
+        let mut left = archive.clone();
+        for id in &archive.backups {
+            let key = BackupRecord::key_of(&self.table.name, id);
+            let stored = self.backups.catalog.read::<BackupRecord>(&key, &self.context()).await?;
+            let (backup, now_ms) = (stored.as_ref().map(|it| &it.0), self.backups.clock.wall_ms());
+            if plan::backup_step(id, backup, now_ms) == BackupStep::Release {
+                left.backups.retain(|other| other != id);
+            }
+        }
+        Ok(left)
     }
 
     /// Updates the catalog's record of an archive, unless its table has ended. Returns the record.
