@@ -150,10 +150,11 @@ fn keys(site: &Site, host: u8, from: u8, to: u8) -> Vec<Bytes> {
     keys
 }
 
-/// A lock on any node, with its host.
-pub(super) fn find_lock(site: &Site) -> Option<(u8, Bytes)> {
-    let mut hosts = site.api.hosts().into_iter().chain(site.regions().iter().copied());
-    hosts.find_map(|host| Some((host, keys(site, host, LOCK_TAG, LOCK_TAG + 1).pop()?)))
+/// The locks on all nodes, each with its host.
+pub(super) fn locks(site: &Site) -> BTreeSet<(u8, Bytes)> {
+    let hosts = site.api.hosts().into_iter().chain(site.regions().iter().copied());
+    let own = |host| keys(site, host, LOCK_TAG, LOCK_TAG + 1).into_iter().map(move |it| (host, it));
+    hosts.flat_map(own).collect()
 }
 
 /// Checks the status, and that the engines have no locks and only the replicas that it lists.
@@ -180,7 +181,7 @@ async fn check_cluster(site: &Site) -> Result<(), String> {
             return Err(format!("a zone has no replica of {partition:?}"));
         }
     }
-    if let Some(lock) = find_lock(site) {
+    if let Some(lock) = locks(site).first() {
         return Err(format!("a lock is left: {lock:?}"));
     }
     let labelled = site.lasting_tables().into_iter().filter(|it| it.has(Feature::Label));

@@ -73,8 +73,8 @@ struct Coverage {
     reported: BTreeSet<Fault>,
     /// Whether a trigger has lost changes.
     has_lost: bool,
-    /// Whether an item was locked when [`stop_at_step`] stopped the controller. `None` if each change
-    /// has ended before its step.
+    /// Whether a lock from an earlier crash was left when [`stop_at_step`] stopped the controller.
+    /// `None` if each change has ended before its step.
     stop: Option<bool>,
 }
 
@@ -91,7 +91,8 @@ pub(crate) fn run_seeds(seeds: impl IntoIterator<Item = u64>) -> bool {
         all.lock().faults.extend(own.faults);
         all.lock().reported.extend(own.reported);
         all.lock().has_lost |= own.has_lost;
-        *all.lock().stop.get_or_insert(false) |= own.stop == Some(true);
+        let stop = &mut all.lock().stop;
+        *stop = own.stop.max(*stop);
     });
     let Coverage { changes, faults, reported, has_lost, stop } = &*all.lock();
     let reached = [changes.len(), faults.len(), reported.len()];
@@ -310,24 +311,25 @@ async fn stop_at_step(
     fault: Fault,
     step: usize,
 ) -> Result<Option<bool>, String> {
-    // A crash amid transactions leaves their locks for two seconds.
+    // A crash amid transactions usually leaves their locks for two seconds.
     site.focus_on(&table);
     sleep(Duration::from_millis(100)).await;
     faults::end(site, faults::begin(site, Fault::StopAll, 0)).await?;
+    let left = checks::locks(site);
     let host = faults::next_controller(site).await?;
     let all = try_join_all(kinds.into_iter().map(|it| changes::make(site, it, table.clone())));
     let changed = match select(all, faults::await_steps(site, step).boxed()).await {
         Either::Left((ended, _)) => return ended.map(|_| None),
         Either::Right(((), running)) => running,
     };
-    let is_locked = checks::find_lock(site).is_some();
     let stop = async {
         // A node that leaves is not disturbed.
         let _turn = site.turn.lock().await;
         let host = if site.api.hosts().contains(&host) { host } else { 3 };
+        let is_locked = !checks::locks(site).is_disjoint(&left);
         let active = faults::begin(site, fault, host);
         sleep(Duration::from_secs(1)).await;
-        faults::end(site, active).await
+        faults::end(site, active).await.map(|()| is_locked)
     };
-    try_join(changed, stop).await.map(|_| Some(is_locked))
+    try_join(changed, stop).await.map(|(_, is_locked)| Some(is_locked))
 }

@@ -2,7 +2,6 @@
 //! still split.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -12,13 +11,15 @@ use tokio::time::timeout;
 use super::changes::{split, split_to};
 use super::checks::status_check;
 use super::faults::{self, beside};
-use super::plan::{Fault, Feature};
+use super::plan::{Change, Fault, Feature};
 use super::site::{Site, Table};
 use super::tables::TRIGGER;
 use super::writers::fill;
 
 /// A split takes less than a second. A table that cannot split holds a node's slot for ten.
 const SPLIT_TIME_MAX: Duration = Duration::from_secs(45);
+/// A failed request for a backup can keep its table's archive for two minutes.
+const SPLIT_TIME_AFTER_BACKUP_MAX: Duration = Duration::from_secs(145);
 
 /// Returns whether the fault has affected a table, so that it had to be reported.
 pub(super) async fn run(site: &Site, fault: Fault) -> Result<bool, String> {
@@ -30,7 +31,6 @@ pub(super) async fn run(site: &Site, fault: Fault) -> Result<bool, String> {
     };
     let (mut affected, mut others): (Vec<_>, Vec<_>) =
         site.lasting_tables().into_iter().partition(depends);
-    others.retain(|table| fault != Fault::StoreDown || !table.may_keep_archive.load(Relaxed));
     // An outage of the store also meets a recovery that has only done its first step.
     others.sort_by(|one, other| one.name.cmp(&other.name));
     let new = (fault == Fault::StoreDown && others.len() > 1).then(|| others.remove(0));
@@ -59,7 +59,9 @@ pub(super) async fn run(site: &Site, fault: Fault) -> Result<bool, String> {
         site.pause_below(2000).await;
         let splits = try_join_all(others.iter().map(|table| split(site, table, None)));
         let late = |_| format!("tables that do not depend on {fault:?} do not split");
-        let are_made = timeout(SPLIT_TIME_MAX, splits).await.map_err(late)??;
+        let may_wait = fault == Fault::StoreDown && site.plan.changes.contains(&Change::Restore);
+        let patience = if may_wait { SPLIT_TIME_AFTER_BACKUP_MAX } else { SPLIT_TIME_MAX };
+        let are_made = timeout(patience, splits).await.map_err(late)??;
         if are_made.contains(&false) { Err("a split is refused".to_owned()) } else { Ok(()) }
     };
     let names: &[&str] = match fault {

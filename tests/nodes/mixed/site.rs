@@ -51,14 +51,12 @@ pub(super) struct Table {
     pub(super) parts: Mutex<BTreeMap<String, bool>>,
     /// Its deletion has begun.
     pub(super) is_doomed: AtomicBool,
-    /// A request for a backup has failed. That can keep the table's archive for two minutes.
-    pub(super) may_keep_archive: AtomicBool,
 }
 
 impl Table {
     pub(super) fn new(name: String, features: Vec<Feature>, regions: Vec<u8>) -> Arc<Self> {
-        let (history, parts, is_doomed, may_keep_archive) = Default::default();
-        Arc::new(Self { name, features, regions, history, parts, is_doomed, may_keep_archive })
+        let (history, parts, is_doomed) = Default::default();
+        Arc::new(Self { name, features, regions, history, parts, is_doomed })
     }
 
     pub(super) fn has(&self, feature: Feature) -> bool {

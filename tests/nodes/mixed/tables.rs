@@ -155,14 +155,7 @@ pub(super) async fn restore(site: &Site, source: &Table, is_backup: bool) -> Res
         (site.draw(|rng| 1 + rng.below(3) as u32), source.parts_named(""));
     let moment = if is_backup {
         let create = client.create_backup().table_name(&source.name).backup_name(&name);
-        let send = || async {
-            create
-                .clone()
-                .send()
-                .await
-                .inspect_err(|_| source.may_keep_archive.store(true, Relaxed))
-        };
-        let Some(created) = site.request("CreateBackup", send).await? else {
+        let Some(created) = site.request("CreateBackup", || create.clone().send()).await? else {
             return Ok(false);
         };
         let (moment, arn) = ((begun, now()), created.backup_arn);
