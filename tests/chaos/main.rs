@@ -180,13 +180,11 @@ fn play_seed(long: &Long, seed: u64) -> bool {
     if long.power && long.without_syncs {
         return play(&format!("power cuts without syncs, seed {seed}"), keep, |dir| {
             Box::pin(async move {
-                match power::round(seed, true, dir).await {
-                    Err(why) if power::LOSSES.iter().any(|it| why.contains(it)) => {
-                        println!("  found: {why:.300}");
-                        Ok(())
-                    }
-                    other => Err(format!("the check has noticed no loss: {other:?}")),
-                }
+                let result = power::round(seed, true, dir).await;
+                let loss = result.as_ref().err().and_then(|why| power::find_loss(why, dir));
+                let loss = loss.ok_or(format!("the check has noticed no loss: {result:?}"))?;
+                println!("  found: {loss:.300}");
+                Ok(())
             })
         });
     }

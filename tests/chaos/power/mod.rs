@@ -37,7 +37,7 @@ const CHURN_BYTES: usize = 100 << 10;
 /// So many of its puts exceed the budget of a log.
 const PUTS_FOR_SNAPSHOT: u64 = 500;
 /// The errors that show a loss. A node may notice it itself, and refuse to start.
-pub(crate) const LOSSES: [&str; 2] = [" has version ", " is an old copy"];
+const LOSSES: [&str; 3] = [" has version ", " is an old copy", ", which is not in the log"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Moment {
@@ -96,6 +96,13 @@ pub(crate) async fn round(seed: u64, skips_syncs: bool, dir: &Path) -> Result<()
     println!("  {}", check_history(dir, &endpoints, call_log, survived).await?);
     cluster.check_nodes().await?;
     cluster.stop_all().await
+}
+
+/// The line that shows a loss, in the error of a round or in the logs of its nodes.
+pub(crate) fn find_loss(error: &str, dir: &Path) -> Option<String> {
+    let log = |node| fs::read_to_string(dir.join(format!("node-{node}.log"))).unwrap_or_default();
+    let text = (1..=NODES).fold(error.to_owned(), |text, node| text + "\n" + &log(node));
+    text.lines().find(|line| LOSSES.iter().any(|it| line.contains(it))).map(str::to_owned)
 }
 
 async fn restart(cluster: &mut Cluster, disks: &[LoopDisk]) -> Result<(), String> {
