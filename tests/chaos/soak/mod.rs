@@ -23,7 +23,7 @@ use tokio::time::sleep;
 use self::samples::Sampler;
 use crate::cluster::Cluster;
 use crate::nemesis;
-use crate::operator::{KEY, Operator, put_of, until};
+use crate::operator::{KEY, Operator, put_of, repeat, until};
 use crate::plan::{self, Fault, Kind};
 
 const TABLE: &str = "lasting";
@@ -35,6 +35,8 @@ const KEYS: u64 = 2000;
 /// The pause of a writer.
 const PAUSE: Duration = Duration::from_millis(80);
 const FAULT_EVERY_MS: u64 = 150_000;
+/// The last scheduled backups expire after three minutes, and the cleanup then needs a few rounds.
+const SHRINK_TIME_MAX: Duration = Duration::from_secs(600);
 /// Small budgets and short periods are used up in the first half of a run.
 const FLAGS: &[&str] = &[
     "--zone=zone-{node}",
@@ -58,6 +60,7 @@ pub(crate) async fn run(seed: u64, length: Duration, dir: &Path) -> Result<(), S
     let (plan, end) = (draw(seed, length), Instant::now() + length);
     plan::save(dir, &plan).map_err(|error| error.to_string())?;
     let (sampler, call_log) = (Sampler::of(&home, NODES - 1), CallLog::new());
+    let first_size = until("the catalog's size", || sampler.catalog_size()).await?;
     // One writer is in the other region.
     let writers = (0..WRITERS).map(|it| write(&operators[usize::from(it == 0)], it, end));
     let work = async {
@@ -84,12 +87,33 @@ pub(crate) async fn run(seed: u64, length: Duration, dir: &Path) -> Result<(), S
         };
         until("the end of the deleted tables' metrics", has_none).await?;
     }
+    await_shrinking(operator, &sampler, first_size).await?;
     println!("  {} faults; {tables} tables came and went; all receivers are equal", plan.len());
     for cluster in [&mut home, &mut away] {
         cluster.check_nodes().await?;
         cluster.stop_all().await?;
     }
     samples.judge()
+}
+
+/// Lets all backups expire, and waits until the catalog is as small as at the start. The tables
+/// that come and go would hide a slow leak from the samples.
+async fn await_shrinking(
+    operator: &Operator,
+    sampler: &Sampler,
+    (first_records, first_bytes): (u64, u64),
+) -> Result<(), String> {
+    operator.insist(&format!("backup schedule {TABLE} --off"), None).await?;
+    let has_shrunk = || async {
+        let (records, bytes) = sampler.catalog_size().await?;
+        let text = format!(
+            "{records} records with {bytes} bytes, after {first_records} with {first_bytes} at the start"
+        );
+        if records <= first_records && bytes <= first_bytes { Ok(text) } else { Err(text) }
+    };
+    let size = repeat(SHRINK_TIME_MAX, "the catalog shrinks", has_shrunk).await?;
+    println!("  the catalog ends with {size}");
+    Ok(())
 }
 
 /// Creates a table with all features.

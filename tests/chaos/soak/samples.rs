@@ -20,6 +20,9 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// A run with fewer samples has not filled its caches.
 const SAMPLES_MIN: usize = 120;
 const CATALOG: &str = "the catalog";
+/// How much the catalog's least size may grow, in percent. It has the backups of the tables that
+/// were deleted in the last minutes, so it follows the machine's speed.
+const CATALOG_GROWTH_MAX: f64 = 50.0;
 const MEMORY: &str = "memory in KiB";
 
 struct Node {
@@ -68,12 +71,18 @@ impl Sampler {
         Ok(samples)
     }
 
+    /// The catalog's number of records, and their bytes.
+    pub(super) async fn catalog_size(&self) -> Result<(u64, u64), String> {
+        let verified = self.transport.verify_partition(CATALOG_GROUP.0, INTERVAL).await;
+        let mut replicas = verified.map_err(|error| error.to_string())?.replicas.into_iter();
+        let replica = replicas.find(|it| it.sum.is_some()).ok_or("no replica answers")?;
+        Ok((replica.item_count, replica.size_bytes))
+    }
+
     /// Empty if a fault keeps the catalog from an answer.
     async fn of_catalog(&self) -> Vec<(&'static str, String, u64)> {
-        let verified = self.transport.verify_partition(CATALOG_GROUP.0, INTERVAL).await;
-        let mut replicas = verified.into_iter().flat_map(|it| it.replicas);
-        let Some(replica) = replicas.find(|it| it.sum.is_some()) else { return Vec::new() };
-        let values = [("records", replica.item_count), ("bytes", replica.size_bytes)];
+        let Ok((records, bytes)) = self.catalog_size().await else { return Vec::new() };
+        let values = [("records", records), ("bytes", bytes)];
         values.map(|(name, value)| (name, CATALOG.to_owned(), value)).into()
     }
 }
@@ -105,10 +114,12 @@ impl Samples {
             let quarters = Quarters::of(values).filter(|_| values.len() >= SAMPLES_MIN);
             let quarters = quarters.ok_or("the run is too short for a verdict")?;
             // A passing table doubles the few records of the catalog.
-            let growth =
-                if owner == CATALOG { quarters.growth_of_minimum() } else { quarters.growth() };
+            let (growth, most) = match (*name, owner.as_str()) {
+                (_, CATALOG) => (quarters.growth_of_minimum(), CATALOG_GROWTH_MAX),
+                (MEMORY, _) => (quarters.growth(), MEMORY_GROWTH_MAX),
+                _ => (quarters.growth(), FILES_GROWTH_MAX),
+            };
             println!("  {name} of {owner}: {growth:+.1}%, {quarters:?}");
-            let most = if *name == MEMORY { MEMORY_GROWTH_MAX } else { FILES_GROWTH_MAX };
             growing.extend((growth > most).then(|| format!("{name} of {owner}")));
         }
         if growing.is_empty() {
