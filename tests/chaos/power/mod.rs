@@ -98,7 +98,7 @@ pub(crate) async fn round(seed: u64, skips_syncs: bool, dir: &Path) -> Result<()
     cluster.stop_all().await
 }
 
-/// The line that shows a loss, in the error of a round or in the logs of its nodes.
+/// The first line that shows a loss, in the error of a round or in the logs of its nodes.
 pub(crate) fn find_loss(error: &str, dir: &Path) -> Option<String> {
     let log = |node| fs::read_to_string(dir.join(format!("node-{node}.log"))).unwrap_or_default();
     let text = (1..=NODES).fold(error.to_owned(), |text, node| text + "\n" + &log(node));

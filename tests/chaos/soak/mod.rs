@@ -35,7 +35,7 @@ const KEYS: u64 = 2000;
 /// The pause of a writer.
 const PAUSE: Duration = Duration::from_millis(80);
 const FAULT_EVERY_MS: u64 = 150_000;
-/// The last scheduled backups expire after three minutes, and the cleanup then needs a few rounds.
+/// Backups expire after three minutes, and the records of deleted partitions are swept every five.
 const SHRINK_TIME_MAX: Duration = Duration::from_secs(600);
 /// Small budgets and short periods are used up in the first half of a run.
 const FLAGS: &[&str] = &[
@@ -87,13 +87,13 @@ pub(crate) async fn run(seed: u64, length: Duration, dir: &Path) -> Result<(), S
         };
         until("the end of the deleted tables' metrics", has_none).await?;
     }
-    await_shrinking(operator, &sampler, first_size).await?;
+    let has_shrunk = await_shrinking(operator, &sampler, first_size).await;
     println!("  {} faults; {tables} tables came and went; all receivers are equal", plan.len());
     for cluster in [&mut home, &mut away] {
         cluster.check_nodes().await?;
         cluster.stop_all().await?;
     }
-    samples.judge()
+    has_shrunk.and(samples.judge())
 }
 
 /// Lets all backups expire, and waits until the catalog is as small as at the start. The tables
@@ -109,7 +109,9 @@ async fn await_shrinking(
         let text = format!(
             "{records} records with {bytes} bytes, after {first_records} with {first_bytes} at the start"
         );
-        if records <= first_records && bytes <= first_bytes { Ok(text) } else { Err(text) }
+        // Counters gain digits, and a job may not yet have updated a record at the start.
+        let is_small = records <= first_records && bytes <= first_bytes + first_bytes / 10;
+        if is_small { Ok(text) } else { Err(text) }
     };
     let size = repeat(SHRINK_TIME_MAX, "the catalog shrinks", has_shrunk).await?;
     println!("  the catalog ends with {size}");

@@ -20,8 +20,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// A run with fewer samples has not filled its caches.
 const SAMPLES_MIN: usize = 120;
 const CATALOG: &str = "the catalog";
-/// How much the catalog's least size may grow, in percent. It has the backups of the tables that
-/// were deleted in the last minutes, so it follows the machine's speed.
+/// How much the catalog's least size may grow, in percent. That size includes the backups of the
+/// tables that were deleted in the last minutes, so it follows the machine's speed.
 const CATALOG_GROWTH_MAX: f64 = 50.0;
 const MEMORY: &str = "memory in KiB";
 
