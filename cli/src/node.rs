@@ -5,6 +5,7 @@ mod may_stop;
 mod progress;
 
 use serde_json::{Value, json};
+use stator_client::ErrorKind;
 use stator_proto::v1::{DescribeClusterResponse, Liveness, NodeDescription, NodeState};
 pub(super) use stator_server::advice::address;
 use stator_server::advice::node_troubles;
@@ -14,6 +15,9 @@ pub(super) use self::progress::follow_replacement;
 use super::copies::require_complete;
 use super::endpoints::{Connection, Endpoints};
 use super::output::{Failure, Format, Output, note, print};
+
+/// How many times a removal waits for a node to be empty, before it passes on the cluster's refusal.
+const DRAINS_MAX: u32 = 5;
 
 /// List, drain or remove the nodes of the cluster, or check whether one may stop
 ///
@@ -271,15 +275,31 @@ pub(super) async fn remove(
     node: u64,
     command: &str,
 ) -> Result<bool, Failure> {
-    let answers =
-        cluster.nodes.iter().any(|it| it.node_id == node && it.liveness() == Liveness::Alive);
-    if answers {
-        set_state(connection, node, NodeState::Draining).await?;
-        note(format_args!("draining node {node} before its removal"));
-        follow_drain(connection, node, command).await?;
+    let answers = |cluster: &DescribeClusterResponse| {
+        cluster.nodes.iter().any(|it| it.node_id == node && it.liveness() == Liveness::Alive)
+    };
+    if !answers(cluster) {
+        let set = connection.transport.set_node_state(node, NodeState::Removed).await;
+        let Err(error) = set else { return Ok(false) };
+        // The node may only have missed one call.
+        let is_back = error.kind() == ErrorKind::ResourceInUse
+            && connection.describe_cluster().await.is_ok_and(|it| answers(&it));
+        if !is_back {
+            return Err(connection.cluster_failure(error));
+        }
     }
-    set_state(connection, node, NodeState::Removed).await?;
-    Ok(answers)
+    set_state(connection, node, NodeState::Draining).await?;
+    note(format_args!("draining node {node} before its removal"));
+    let mut drains = 0;
+    loop {
+        follow_drain(connection, node, command).await?;
+        drains += 1;
+        match connection.transport.set_node_state(node, NodeState::Removed).await {
+            // A move that was planned before the drain can still bring a replica to the empty node.
+            Err(error) if error.kind() == ErrorKind::ResourceInUse && drains < DRAINS_MAX => {}
+            set => return set.map(|()| true).map_err(|error| connection.cluster_failure(error)),
+        }
+    }
 }
 
 #[cfg(test)]

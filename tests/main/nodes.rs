@@ -1,9 +1,16 @@
 //! `stator node`, the number of copies, and local clusters that gain and lose nodes.
 
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::spawn;
+
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use stator_test_support::cluster::Cluster;
-use stator_test_support::process::{Database, Node, PATIENCE, eventually, lines, runs, signal};
+use stator_test_support::process::{
+    Database, Node, PATIENCE, eventually, lines, runs, signal, texts,
+};
 
 /// One field of all nodes in `stator node list`.
 fn listed(database: &Database, field: &str) -> Value {
@@ -86,6 +93,88 @@ fn copies_follow_their_settings_and_a_drain_says_what_blocks_it() {
     assert_eq!(listed(database, "node"), json!([1, 2]));
     assert!(eventually(|| cluster.record()["numbers"] == json!([1, 2])), "it is not restarted");
     assert_eq!(cluster.count(), json!(1));
+}
+
+/// Relays connections to a node, and returns its own address. Bytes that contain `message` wait
+/// until the caller drops the sender that it receives for them.
+fn delay_message(node: &str, message: &'static [u8]) -> (String, Receiver<Sender<()>>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("an address").to_string();
+    let (node, (announce, delayed)) = (node.to_owned(), channel());
+    spawn(move || {
+        for mut caller in listener.incoming().flatten() {
+            let mut node = TcpStream::connect(&node).expect("the node listens");
+            let [mut from, mut to] = [&node, &caller].map(|it| it.try_clone().expect("a copy"));
+            spawn(move || std::io::copy(&mut from, &mut to));
+            let announce = announce.clone();
+            spawn(move || {
+                let mut bytes = [0; 4096];
+                while let Ok(count @ 1..) = caller.read(&mut bytes) {
+                    if bytes[..count].windows(message.len()).any(|it| it == message) {
+                        let (release, released) = channel();
+                        drop(announce.send(release));
+                        let _ = released.recv();
+                    }
+                    node.write_all(&bytes[..count])?;
+                }
+                std::io::Result::Ok(())
+            });
+        }
+    });
+    (address, delayed)
+}
+
+/// Runs `stator node remove 3`, and holds its first request for the removal during `meanwhile`. That
+/// must leave the node with a replica of `music`, which the command must then drain.
+fn remove_third_node(database: &Database, first_address: &str, meanwhile: impl FnOnce()) {
+    /// A gRPC frame of four bytes: `SetNodeStateRequest` with node 3 and `NODE_STATE_REMOVED`.
+    const REMOVAL: &[u8] = &[0, 0, 0, 0, 4, 0x08, 3, 0x10, 3];
+    let (relay, delayed) = delay_message(first_address, REMOVAL);
+    let relayed = Database::at(relay);
+    let mut removal = relayed.start(&["node", "remove", "3"]);
+    let notes = lines(removal.stderr.take().expect("a pipe"));
+    let request = delayed.recv_timeout(PATIENCE).expect("the request for the removal");
+    meanwhile();
+    drop((delayed, request));
+
+    let mut notes = std::iter::from_fn(|| notes.recv_timeout(PATIENCE).ok());
+    let note = notes.find(|note| note.contains("music") || note.contains("error"));
+    assert!(note.as_ref().is_some_and(|note| note.starts_with("blocked: ")), "{note:?}");
+    database.run(&["admin", "copies", "1"]).ok();
+    database.run_until_ok(&["table", "update", "music", "--copies", "1"]);
+    assert!(eventually(|| removal.try_wait().expect("a state").is_some()));
+    assert_eq!(removal.wait().expect("it has ended").code(), Some(0));
+    assert_eq!(listed(database, "node"), json!([1, 2]));
+}
+
+#[test]
+fn a_removal_drains_a_replica_that_arrives_after_the_drain() {
+    let cluster = Cluster::start(&[]);
+    let database = &cluster.database;
+    database.run(&["admin", "copies", "1"]).ok();
+    let addresses = texts(&listed(database, "address"));
+    // The same state as after a move that was planned before the drain.
+    remove_third_node(database, &addresses[0], || {
+        database.run(&["node", "drain", "3", "--cancel"]).ok();
+        let create = "table create music --key artist:S --partitions 1 --copies 3";
+        database.run(&Vec::from_iter(create.split(' '))).ok();
+        database.run(&["node", "drain", "3", "--no-wait"]).ok();
+    });
+}
+
+#[test]
+fn a_removal_drains_a_node_that_answers_again() {
+    let cluster = Cluster::start(&[]);
+    let database = &cluster.database;
+    create(database, "music", &[]);
+    let addresses = texts(&listed(database, "address"));
+    let first = Database::at(&addresses[0]);
+    signal(cluster.pids()[2], Signal::STOP);
+    assert!(eventually(|| listed(&first, "liveness")[2] != "alive"));
+    remove_third_node(database, &addresses[0], || {
+        signal(cluster.pids()[2], Signal::CONT);
+        assert!(eventually(|| listed(&first, "liveness")[2] == "alive"));
+    });
 }
 
 #[test]
