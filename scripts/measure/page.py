@@ -11,13 +11,21 @@ from .processes import ROOT, run
 
 PAGE = ROOT / "docs/development/benchmarks.md"
 QUICK_PAGE = ROOT / "target/compare/benchmarks.md"
-INDEX = "| section | targets |\n|---|---|\n"
+INDEX = "| section | bars |\n|---|---|\n"
 
 
 def _machine(lab: Lab) -> str:
     models = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     cores = f"{len(os.sched_getaffinity(0))} cores"
     return ", ".join([run([lab.program, "--version"]).strip(), cores, *models[:1]])
+
+
+def _result(report: Report) -> str:
+    if report.has(table.FAILED, table.INVALID):
+        return "failed"
+    if report.has(table.MISSED):
+        return "missed"
+    return "met" if report.has(table.MET, table.GOAL_MET) else "none"
 
 
 def write(report: Report, lab: Lab, settings: str) -> None:
@@ -29,19 +37,16 @@ def write(report: Report, lab: Lab, settings: str) -> None:
     page.with_suffix("").mkdir(parents=True, exist_ok=True)
     for chart in re.findall(r"\((benchmarks/[\w-]+\.svg)\)", sections.get(report.row, "")):
         (page.parent / chart).unlink(missing_ok=True)
-    result = "FAIL" if report.has(*table.NOT_MET) else "PASS"
-    parts = [report.method, f"**{result} {report.row}**, {_machine(lab)}; {settings}"]
-    parts += [table.verdicts(report.verdicts), report.figures]
+    verdicts = table.verdicts([it._replace(row="") for it in report.verdicts])
+    parts = [report.method, f"Measured with {_machine(lab)}; {settings}.", verdicts, report.figures]
     for name, svg in report.plots.items():
         (page.parent / f"benchmarks/{name}.svg").write_text(svg)
         parts.append(f"![{name}](benchmarks/{name}.svg)")
     sections[report.row] = "\n\n".join(filter(None, parts)) + "\n"
 
     intro, _, index = head.partition(INDEX)
-    # A row that has not run has a line in the index, but no section.
-    lines = {it[1]: it[0] for it in re.finditer(r"^\| \[?([\w-]+).*\n", index, re.MULTILINE)}
-    for row, section in sections.items():
-        lines[row] = f"| [{row}](#{row}) | {'reached' if '**PASS' in section else 'missed'} |\n"
+    lines = {it[1]: it[0] for it in re.finditer(r"^\| \[([\w-]+).*\n", index, re.MULTILINE)}
+    lines[report.row] = f"| [{report.row}](#{report.row}) | {_result(report)} |\n"
     text = intro + INDEX + "".join(lines.values())
     page.write_text(text + "".join(f"\n## {row}\n{it}" for row, it in sections.items()))
     print(f"wrote the section {report.row} of {page}")

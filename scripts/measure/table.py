@@ -21,7 +21,7 @@ MEASURES = {
 }
 COMPARISONS = {"at least": operator.ge, "at most": operator.le, "under": operator.lt}
 
-MET, MISSED = "bar met", "MISSED"
+MET, GOAL_MET, MISSED = "bar met", "goal met", "MISSED"
 FAILED, INVALID, INTERRUPTED = "failed", "invalid", "interrupted"
 NOT_MET = (MISSED, FAILED, INVALID)
 
@@ -94,12 +94,13 @@ class Target:
         if errors := sum(sample.errors for sample in samples):
             result = f"{INVALID}: {errors} errors"
         elif self.goal is not None and meets(median, self.goal):
-            result = "goal met"
+            result = GOAL_MET
         elif self.bar is None:
             result = "" if self.goal is None else "goal missed"
         else:
             result = MET if meets(median, self.bar) else MISSED
-        return self._show(median), f"{self._show(min(values))} to {self._show(max(values))}", result
+        spread = f"{self._show(min(values))} to {self._show(max(values))}"
+        return self._show(median), spread if len(values) > 1 else "only one", result
 
 
 def _figure(value: float) -> str:

@@ -13,7 +13,7 @@ use crate::report::Outcome;
 use crate::root;
 
 pub(crate) const CLAIM: &str = "Entries of 4 groups, 6 and 26 KiB together, handed to the log as hosts do and synced: within 1.3x of a bare checksummed write and \
-    `fdatasync` of as many bytes. Measured by `cargo bench --bench parts -- log`. The goal of beating [`raft-engine`](performance.md#alternatives-and-their-limits) is narrowly missed, and is not part of this row.";
+    `fdatasync` of as many bytes. Measured by `cargo bench --bench parts -- log`.";
 
 pub(crate) fn run(lab: &mut Lab) -> Outcome {
     let mut outcome = Outcome::default();

@@ -18,7 +18,7 @@ use crate::plot::figure;
 use crate::report::Outcome;
 
 pub(crate) const CLAIM: &str = "One caller puts items of 400 bytes over 100,000 keys through `stator::blocking`, each synced before the next: at least 0.75x the rate of a \
-    bare 4 KiB write and `fdatasync` in a file of written blocks (0.9x is the goal), and ahead of SQLite (WAL, `synchronous=FULL`), `redb` and `sled` (1.3x). \
+    bare 4 KiB write and `fdatasync` in a file of written blocks (0.9x is the goal), and ahead of SQLite (WAL, `synchronous=FULL`), `redb` and `sled` (1.3x is the goal). \
     All take turns of a tenth of a second. The async API stands beside: it does not block its caller, so another thread syncs.";
 
 const TABLE: &str = "items";

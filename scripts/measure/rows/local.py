@@ -192,7 +192,9 @@ EXPERIMENTS = [
         under_load,
         {
             "http": "One node over HTTP, beside gRPC, Dynoxide, dynalite and moto. The others keep"
-            " their data on disk if they can."
+            " their data on disk if they can. The comparison with gRPC has 64 callers, and the"
+            " others have 16. A put's extra CPU time is what it takes over HTTP minus what it takes"
+            " over gRPC, divided by the time of a get over gRPC."
         },
         [
             Target("http", "get", HTTP, GRPC, 1.7, None, "cpu_us", "at most"),
