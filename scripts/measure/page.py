@@ -25,7 +25,10 @@ def _result(report: Report) -> str:
         return "failed"
     if report.has(table.MISSED):
         return "missed"
-    return "met" if report.has(table.MET, table.GOAL_MET) else "none"
+    # A bar is not judged if a contender has failed or is not installed.
+    if any(it.bar and not it.measured for it in report.verdicts):
+        return "incomplete"
+    return "met" if report.has(table.MET, table.GOAL_MET) else "no bars"
 
 
 def write(report: Report, lab: Lab, settings: str) -> None:

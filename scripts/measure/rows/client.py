@@ -139,7 +139,7 @@ EXPERIMENTS = [
             "callers": "The puts of `put` by 1, 16 and 256 callers.",
             "get": "Strongly consistent gets of the records of `put`.",
             "latency": "The p99 of puts at 10%, 50% and 70% of the peak. The peak is the highest"
-            " rate at which 99% of the puts are done, with a p99 under 10 ms.",
+            " rate at which 99% of the puts are done, with a p99 under 10 ms. Each rate runs once.",
             "cost": "The CPU time, context switches and disk writes of a put. Written bytes are"
             " those of one server, for each byte that is put.",
         },

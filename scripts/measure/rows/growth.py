@@ -69,9 +69,10 @@ EXPERIMENTS = [
     Experiment(
         growth,
         {
-            "growth": "Puts and gets with 10 million items (30 GiB), and with 1,000 partitions."
+            "growth": "Puts and gets with 10 million items of 400 bytes, and with 1,000 partitions."
             " Each table has a cluster of its own. Compactions get up to 30 s before each turn."
-            " The files are read into the page cache before each run, except for a cold get."
+            " The files are read into the page cache before each run, except for a cold get:"
+            " it finds what the cache has kept. The row needs up to 30 GiB of disk."
         },
         [
             *(
