@@ -6,7 +6,7 @@ use std::time::Instant;
 use crate::report::{Outcome, seconds};
 use crate::{Scale, root};
 
-pub(crate) const CLAIM: &str = "5,000 seeds of the simulator without a violation, and a seed that is replayed gives the same trace hash.";
+pub(crate) const CLAIM: &str = "5,000 seeds of the simulator without a violation, and a seed that is replayed gives the same trace hash. Splits begin at seed 10,000, so this row reaches none.";
 
 pub(crate) async fn run(scale: Scale) -> Outcome {
     let mut outcome = Outcome::default();
