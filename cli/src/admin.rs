@@ -7,6 +7,7 @@ use futures::{StreamExt as _, stream};
 use serde_json::json;
 use stator_client::{GrpcTransport, IndexStatus};
 use stator_proto::v1::{ReplicaSum, Verdict, VerifyPartitionResponse};
+use stator_storage::machine::GroupId;
 
 use super::copies::ClusterSetting;
 use super::endpoints::{Connection, Endpoints};
@@ -18,6 +19,8 @@ use super::zones::Zones;
 
 /// The Raft group id of the catalog. Clients cannot look it up by table name.
 const CATALOG_GROUP: u64 = 0;
+/// The name that the nodes give it.
+const CATALOG_NAME: &str = "stator.catalog";
 /// How many partitions are compared at the same time.
 const CONCURRENCY: usize = 4;
 /// How often the partitions that are new since the last round are compared.
@@ -76,22 +79,23 @@ impl Verify {
         let is_json = self.output.json(Format::Text);
         let (mut seen, mut different, mut incomplete) = (BTreeSet::new(), 0, 0);
         for _ in 0..ROUNDS_MAX {
-            seen.extend(groups.iter().copied());
-            let mut compared =
-                stream::iter(groups).map(|group| verify(transport, group)).buffered(CONCURRENCY);
-            while let Some(partition) = compared.next().await {
+            seen.extend(groups.iter().map(|(group, _)| *group));
+            let compare = async |(group, table)| (verify(transport, group).await, table);
+            let mut compared = stream::iter(groups).map(compare).buffered(CONCURRENCY);
+            while let Some((partition, table)) = compared.next().await {
                 match partition.verdict() {
                     Verdict::Equal => {}
                     Verdict::Different => different += 1,
                     Verdict::Unspecified | Verdict::Incomplete => incomplete += 1,
                 }
                 // Print each result immediately, because the comparison of a large table takes long.
-                let line = if is_json { json(&partition).to_string() } else { text(&partition) };
+                let line =
+                    if is_json { json(&partition).to_string() } else { text(&partition, &table) };
                 unless_closed(print(line))?;
             }
             // A partition that has split meanwhile had no items left to compare.
             groups = self.groups(&connection).await?;
-            groups.retain(|group| !seen.contains(group));
+            groups.retain(|(group, _)| !seen.contains(group));
             if groups.is_empty() {
                 break;
             }
@@ -112,11 +116,14 @@ impl Verify {
         )))
     }
 
-    /// Finds the partitions to compare.
-    async fn groups(&self, connection: &Connection) -> Result<Vec<u64>, Failure> {
+    /// Finds the partitions to compare, each with the name of its table.
+    async fn groups(&self, connection: &Connection) -> Result<Vec<(u64, String)>, Failure> {
         let (mut groups, tables) = match &self.table {
             Some(table) => (Vec::new(), vec![table.clone()]),
-            None => (vec![CATALOG_GROUP], super::table::names(connection).await?),
+            None => (
+                vec![(CATALOG_GROUP, CATALOG_NAME.to_owned())],
+                super::table::names(connection).await?,
+            ),
         };
         for table in tables {
             match partitions_of(connection, &table).await {
@@ -131,16 +138,20 @@ impl Verify {
 }
 
 /// Finds the partitions of a table and of its global and vector indexes.
-async fn partitions_of(connection: &Connection, table: &str) -> stator_client::Result<Vec<u64>> {
+async fn partitions_of(
+    connection: &Connection,
+    table: &str,
+) -> stator_client::Result<Vec<(u64, String)>> {
     let found = connection.client.describe_table().table_name(table).send().await?.table;
     let found = connection.client.with_stored_indexes(found).await?;
-    let mut groups = connection.transport.partitions(table).await?;
+    let own = connection.transport.partitions(table).await?;
+    let mut groups = Vec::from_iter(own.into_iter().map(|group| (group, table.to_owned())));
     for index in found.global_indexes.iter().filter(|it| it.status != IndexStatus::Deleting) {
         // A global index stores its entries in an internal table named `TABLE:INDEX`.
         let entries = format!("{table}:{}", index.index.name);
         match connection.transport.partitions(&entries).await.map_err(stator_client::Error::from) {
             Err(error) if error.is_resource_not_found() => {}
-            entries => groups.extend(entries?),
+            more => groups.extend(more?.into_iter().map(|group| (group, entries.clone()))),
         }
     }
     Ok(groups)
@@ -194,11 +205,8 @@ fn json(partition: &VerifyPartitionResponse) -> serde_json::Value {
     })
 }
 
-fn text(partition: &VerifyPartitionResponse) -> String {
-    let mut line = format!("partition {}", partition.group);
-    if !partition.table_name.is_empty() {
-        line += &format!(" of {}", partition.table_name);
-    }
+fn text(partition: &VerifyPartitionResponse, table: &str) -> String {
+    let mut line = format!("partition {}", GroupId(partition.group).name_in(table));
     if let Some(replica) = sum(partition) {
         let (items, sum) = (replica.item_count, replica.sum.unwrap_or_default());
         line += &format!(
@@ -256,20 +264,21 @@ mod tests {
     fn result_line(verdict: Verdict, sums: [Option<u64>; 3]) -> String {
         let replicas = (1..).zip(sums);
         let replicas = replicas.map(|(node, sum)| replica(node, sum, sum == Some(9)));
-        text(&VerifyPartitionResponse {
-            group: 5,
+        let partition = VerifyPartitionResponse {
+            group: (1 << 32) + 5,
             table_name: "music".into(),
             index: 12,
             verdict: verdict.into(),
             replicas: replicas.collect(),
             why_not: String::new(),
-        })
+        };
+        text(&partition, "music")
     }
 
     #[test]
     fn a_line_shows_the_comparison_and_the_differing_replicas() {
         let one = "0000000000000001";
-        let most = format!("partition 5 of music at log entry 12: 7 items, checksum {one}: ");
+        let most = format!("partition music/5 at log entry 12: 7 items, checksum {one}: ");
         assert_eq!(result_line(Verdict::Equal, [Some(1); 3]), format!("{most}equal"));
         assert_eq!(
             result_line(Verdict::Incomplete, [Some(1), None, Some(1)]),
@@ -286,6 +295,6 @@ mod tests {
         );
         let alone =
             VerifyPartitionResponse { group: 5, why_not: "nobody".into(), ..Default::default() };
-        assert_eq!(text(&alone), "partition 5: not compared: nobody");
+        assert_eq!(text(&alone, "music"), "partition music/5: not compared: nobody");
     }
 }

@@ -17,6 +17,9 @@ use super::output::{Failure, Output, note, print};
 pub(super) const FIELDS: [&str; 5] =
     ["copies", "copies_wanted", "losses_survived", "copies_setting", "replicas_being_copied"];
 
+/// A list in the status has at most so many rows.
+pub(super) const ROWS_MAX: usize = 20;
+
 const OLD_NODE: &str = "the number of copies is unknown: the answering node runs an older version. Upgrade it, or name an upgraded node in --endpoints";
 const NO_TABLES: &str =
     "the copies of the tables are unknown: the catalog did not answer in time. Try again";
@@ -95,6 +98,21 @@ pub(super) fn check(copies: Option<&ClusterCopies>) -> Result<(), Failure> {
     Err(Failure::under_replicated(format!("under-replicated: {what}")))
 }
 
+/// Prints the headings and the first rows, and counts the others.
+pub(super) fn print_first<const N: usize>(
+    rows: &[[String; N]],
+    output: Output,
+) -> Result<(), Failure> {
+    let (first, others) = rows.split_at(rows.len().min(1 + ROWS_MAX));
+    output.columns(first)?;
+    omitted(others.len()).map_or(Ok(()), print)
+}
+
+/// The line that ends a list in the status, if rows are left out.
+pub(super) fn omitted(count: usize) -> Option<String> {
+    (count > 0).then(|| format!("and {count} more, which `stator status --output json` lists"))
+}
+
 /// Prints the copies of the catalog, and of the tables that lack some. If none does, one line says so.
 pub(super) fn print_all(cluster: &DescribeClusterResponse, output: Output) -> Result<(), Failure> {
     let Some(copies) = &cluster.copies else { return print(OLD_NODE) };
@@ -122,18 +140,22 @@ pub(super) fn print_all(cluster: &DescribeClusterResponse, output: Output) -> Re
             && !table.in_transition
             && !unavailable.contains_key(&table.table_id)
     };
-    let (healthy, listed): (Vec<_>, Vec<_>) = copies.tables.iter().partition(is_healthy);
+    let (healthy, mut listed): (Vec<_>, Vec<_>) = copies.tables.iter().partition(is_healthy);
     if copies.tables_known && listed.is_empty() && copies.catalog.iter().all(|it| is_healthy(&it)) {
         let all = copies.catalog.iter().chain(&copies.tables);
         let survived = match all.map(|it| it.losses_survived).min().unwrap_or(0) {
             0 => "the loss of one node stops a table".to_owned(),
             nodes => format!("they survive the loss of {}", counted(nodes, "node")),
         };
+        if healthy.is_empty() {
+            return print("the catalog has all copies, and there are no tables");
+        }
         let tables = counted(healthy.len(), "table");
         return print(format_args!("the catalog and {tables} have all copies: {survived}"));
     }
+    listed.sort_by_key(|it| (!unavailable.contains_key(&it.table_id), it.losses_survived));
     rows.extend(listed.into_iter().map(|table| row(&table.table_name, table)));
-    output.columns(&rows)?;
+    print_first(&rows, output)?;
     if !healthy.is_empty() {
         print(format_args!("not listed: {} with all copies", counted(healthy.len(), "table")))?;
     }

@@ -89,9 +89,8 @@ impl Inspector {
         })?;
         let replicas = self.replicas.all();
         let owner = replicas.iter().find(|replica| replica.spec.owns_key(&damage.near));
-        let partition = owner.map_or_else(String::new, |replica| {
-            format!(", in partition {} of table {}", replica.spec.group.0, replica.spec.table_name)
-        });
+        let partition =
+            owner.map_or_else(String::new, |it| format!(", in partition {}", it.spec.name()));
         let (file, message) = (damage.file.display(), &damage.message);
         let what = format!("the engine's file {file} is damaged{partition}: {message}");
         Some(DamagedFile { what, file: damage.file })

@@ -163,7 +163,7 @@ test("tables, items, changes, statements and backups", async (t) => {
   await look(page, "backups");
   await press(page, "Restore");
   await page.getByRole("heading", { name: "copy" }).waitFor();
-  await page.locator("#settings").getByText("active").waitFor();
+  await page.locator("#settings").getByText("ACTIVE").waitFor();
   await page.goto("/backups");
   await follow(page, "Delete");
   await look(page, "delete-backup");
@@ -204,7 +204,7 @@ test("a vector index finds similar items", async (t) => {
   await page.getByLabel("Filter attribute 1", { exact: true }).fill("brand");
   await look(page, "vector-index");
   await press(page, "Create the index");
-  await page.locator("#indexes").getByText("active").waitFor();
+  await page.locator("#indexes").getByText("ACTIVE").waitFor();
 
   await tab(page, "Items");
   await follow(page, "tent");
@@ -257,7 +257,7 @@ test("an index, a search, expiry and a restore to a time", async (t) => {
   await page.getByText("Keys with several attributes").click();
   await page.getByLabel("Partition key, attribute 2").fill("city");
   await press(page, "Create the index");
-  await page.locator("#indexes").getByText("active").waitFor();
+  await page.locator("#indexes").getByText("ACTIVE").waitFor();
   await look(page, "index");
 
   await tab(page, "Items");
@@ -287,7 +287,7 @@ test("an index, a search, expiry and a restore to a time", async (t) => {
   await page.getByLabel("Name of the new table").fill("earlier");
   await look(page, "recovery");
   await press(page, "Restore to this time");
-  await page.locator("#settings").getByText("active").waitFor();
+  await page.locator("#settings").getByText("ACTIVE").waitFor();
   stator("table delete earlier --yes");
   await see(page, "earlier not found");
   assert.deepEqual(errors, []);

@@ -76,6 +76,8 @@ fn a_single_node_verifies_its_data() {
         output.contains("1 item, checksum ") && output.ends_with("5 partitions, all equal\n"),
         "{output}"
     );
+    assert!(output.starts_with("partition stator.catalog/0 at log entry "), "{output}");
+    assert!(output.contains("\npartition music/3 at log entry "), "{output}");
     assert_eq!(verify(&["music", "--output", "json"]).lines().len(), 4);
     assert!(verify(&["other"]).refused(1).contains("ResourceNotFoundException"));
 }

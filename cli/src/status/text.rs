@@ -28,14 +28,18 @@ fn regions(cluster: &DescribeClusterResponse) -> impl Iterator<Item = String> {
 
 /// The problems by their cause, and then the other findings.
 fn finding_lines(all: &[Finding]) -> Vec<String> {
+    let first = |findings: &[&Finding]| {
+        let (first, others) = findings.split_at(findings.len().min(copies::ROWS_MAX));
+        Vec::from_iter(first.iter().map(ToString::to_string).chain(copies::omitted(others.len())))
+    };
     let mut lines = Vec::new();
     for problem in problems(all) {
-        lines.extend(problem.findings.iter().map(ToString::to_string));
-        lines.push(format!("  see {}", problem.trouble.link()));
+        lines.push(format!("{}: see {}", problem.trouble.title(), problem.trouble.link()));
+        lines.extend(first(&problem.findings));
     }
     let mut others = Vec::from_iter(all.iter().filter(|it| !it.level.is_problem()));
     others.sort_by_key(|it| it.level);
-    lines.extend(others.into_iter().map(ToString::to_string));
+    lines.extend(first(&others));
     lines
 }
 
@@ -79,7 +83,7 @@ pub(super) fn print_all(cluster: &DescribeClusterResponse, output: Output) -> Re
     regions(cluster).try_for_each(print)?;
     let mut replicas = cluster.partitions.iter().flat_map(|partition| &partition.replicas);
     let are_all_known = replicas.all(|replica| replica.behind.is_some());
-    let rest: Vec<_> = cluster.partitions.iter().filter_map(problem_of).collect();
+    let mut rest: Vec<_> = cluster.partitions.iter().filter_map(problem_of).collect();
     let mut partitions = counted(cluster.partition_count, "partition");
     let parents = cluster.partitions.iter().filter(|partition| partition.is_parent).count();
     if parents > 0 {
@@ -93,6 +97,7 @@ pub(super) fn print_all(cluster: &DescribeClusterResponse, output: Output) -> Re
         "{partitions}. These have no leader, or a replica that lags by so many log entries:"
     ))?;
     let mut rows = vec![["PARTITION", "LEADER", "LAG"].map(str::to_owned)];
+    rest.sort_by_key(|[_, leader, _]| leader != "none");
     rows.extend(rest);
-    output.columns(&rows)
+    copies::print_first(&rows, output)
 }

@@ -273,7 +273,8 @@ impl LostNodes<'_> {
             if !splits::record(&records, table, &split, now_ms).await? {
                 return Err(unavailable(&format!(
                     "cannot record the split of partition {}: table {} is being changed, or has other partitions",
-                    split.order.parent.0, table.name
+                    split.order.parent.name_in(&table.name),
+                    table.name
                 )));
             }
         }

@@ -18,6 +18,7 @@ use stator_replicas::lifecycle::rebuild::sources::{
     MissingSource, Voter, VoterState, check_sources,
 };
 use stator_server_control::membership::Membership;
+use stator_server_data::advice::partition_name;
 use stator_server_data::config::NodeConfig;
 use stator_server_data::dir::members::StoredMembers;
 use stator_server_data::dir::{DataDir, Identity};
@@ -190,7 +191,7 @@ fn to_voter(replica: &v1::ReplicaDescription) -> Voter {
 
 fn to_objection(partition: &v1::PartitionDescription, missing: MissingSource) -> Objection {
     use Objection::{Permanent, Rebuilding, Temporary};
-    let name = format!("partition {} of table {}", partition.group, partition.table_name);
+    let name = format!("partition {}", partition_name(partition));
     match missing {
         MissingSource::NoOtherVoter => Permanent(format!("{name} has no replica on another node")),
         MissingSource::Lacking(NodeId(node)) => {

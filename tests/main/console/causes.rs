@@ -46,3 +46,22 @@ fn a_lost_node_a_slow_disk_and_a_hot_key_are_shown_together() {
         result.expect("all causes are shown");
     });
 }
+
+#[test]
+fn a_lost_quorum_has_one_banner_and_a_short_status() {
+    let dir = directory();
+    let (mut nodes, database) = three_nodes(dir.path(), |_, _| {});
+    let create = "table create single --key id:S --copies 1 --partitions 64 --wait";
+    database.run(&Vec::from_iter(create.split(' '))).ok();
+    nodes[2].kill();
+    let console = Port::of(&nodes[0], "admin");
+    let page = console.wait_for("/", &["A node is down", "start node 3", "no leader", "--lost"]);
+    assert!(!page.text().contains("A partition is unavailable"), "{}", page.text());
+    let shown = page.body.split("<details id=\"more-A-node").next().unwrap_or_default();
+    assert!(shown.contains("start node 3") && !shown.contains("--lost"), "{shown}");
+
+    let status = database.run(&["status"]).out;
+    assert!(status.contains("\nA node is down: see https://"), "{status}");
+    assert_eq!(status.lines().filter(|line| line.starts_with("single/")).count(), 20, "{status}");
+    assert!(status.contains(" more, which `stator status --output json` lists"), "{status}");
+}

@@ -93,7 +93,7 @@ fn indexes_and_expiry_are_set_and_changes_have_both_images() {
         ("attributes", "a, b"),
     ];
     console.post("/tables/music/index", &index).shows(200, "The index by-place is added");
-    console.wait_for("/tables/music", &["by-place global country S city S plays N INCLUDE active"]);
+    console.wait_for("/tables/music", &["by-place global country S city S plays N INCLUDE ACTIVE"]);
     let indexes = || describe("DescribeTable")["Table"]["GlobalSecondaryIndexes"].clone();
     assert_eq!(indexes()[0]["Projection"]["NonKeyAttributes"], json!(["a", "b"]));
     console.post("/tables/music/index/delete", &index[..1]).shows(200, "has begun");
@@ -128,7 +128,7 @@ fn a_table_is_restored_to_a_time_and_a_failed_restore_says_why() {
     let server = Running::start(command);
     let console = Port::of(&server, "admin");
     console.post("/tables", &[("name", "music"), ("key", "id")]).shows(200, "is added");
-    console.wait_for("/tables/music", &["State active"]);
+    console.wait_for("/tables/music", &["Status ACTIVE"]);
     console.post(ITEM, &[("item", r#"{"id": "early"}"#)]).shows(200, "is saved");
     console.post("/tables/music/recovery", &[("days", "7")]).shows(200, "keeps 7 days");
     let state = console.wait_for("/tables/music/backups", &["It covers the time from"]).text();

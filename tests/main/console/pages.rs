@@ -147,7 +147,7 @@ fn a_table_and_an_index_without_a_leader_are_not_shown_as_active() {
         "table create single --key id:S --global-index by-a=a:S --copies 1 --partitions 6 --wait";
     database.run(&Vec::from_iter(line.split(' '))).ok();
     let console = Port::of(&nodes[0], "admin");
-    console.wait_for("/tables/single", &["State active", "ALL active"]);
+    console.wait_for("/tables/single", &["Status ACTIVE", "ALL ACTIVE"]);
     nodes[2].kill();
-    console.wait_for("/tables/single", &["State unavailable", "ALL unavailable", "has no leader"]);
+    console.wait_for("/tables/single", &["Status unavailable", "ALL unavailable", "has no leader"]);
 }

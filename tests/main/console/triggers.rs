@@ -32,7 +32,7 @@ async fn a_trigger_is_created_repaired_and_deleted() {
     console.wait_for("/", &["1 problem", "A trigger has lost changes", "trigger ship"]);
     let advice = console.get("/").link("What to do").expect("a link");
     assert!(advice.ends_with("/troubles.md#a-trigger-has-lost-changes"), "{advice}");
-    console.get("/work").shows(200, "the trigger ship of orders lost");
+    console.get("/work").shows(200, "the trigger ship of orders failing lost changes");
     press("resend", "id", &id).shows(400, "failed again");
     assert_eq!(submit(ONE, "/fixed", "").shows(200, "ship is saved").field("retries"), "");
     press("resend", "id", &id).shows(200, "No batch waits");
@@ -51,4 +51,24 @@ async fn a_trigger_is_created_repaired_and_deleted() {
     press("resume", "", "").shows(200, "Pause");
     press("delete", "confirmed", "shop").shows(400, "differs");
     press("delete", "confirmed", "ship").shows(200, "The table has no triggers");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn failing_triggers_have_one_word_and_one_banner() {
+    let url = format!("--url={}/picky", Endpoint::start().await.url);
+    let (_server, console, database) = music(&[]);
+    database.run(&["table", "create", "orders", "--key=id:S", "--stream=KEYS_ONLY"]).ok();
+    for name in ["mail", "ship"] {
+        database.run(&["trigger", "create", "orders", name, &url]).ok();
+    }
+    database.run(&["item", "put", "orders", "--item", r#"{"id": "bad"}"#]).ok();
+    let start = console.wait_for("/", &["2 triggers, 2 failing"]).text();
+    assert!(!start.contains("No problems"), "{start}");
+    let work = console.wait_for("/work", &["mail of orders failing", "ship of orders failing"]);
+    let page = work.link("the trigger ship of orders").expect("a link to the trigger");
+    console.get(&page).shows(200, "ship failing");
+    let list = console.wait_for(LIST, &["mail failing", "ship failing", "mail: ", "ship: "]);
+    assert_eq!(list.text().matches("What to do").count(), 1);
+    let advice = list.link("What to do").expect("a link");
+    assert!(advice.ends_with("/troubles.md#a-trigger-is-late"), "{advice}");
 }

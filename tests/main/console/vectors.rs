@@ -33,7 +33,7 @@ fn a_vector_index_is_created_searched_and_deleted() {
     console.wait_for(
         "/tables/music",
         &[
-            "near v 2 EUCLIDEAN label S plays N ALL active 1 3",
+            "near v 2 EUCLIDEAN label S plays N ALL ACTIVE 1 3",
             "skips 1 item, because the attribute v has the length 1",
         ],
     );

@@ -50,7 +50,7 @@ fn a_damaged_file_ends_a_node_whose_data_others_have() {
     let spec = share(&fixture);
     fail_twice(&mut fixture);
     let why = fixture.end();
-    let partition = format!("partition {} of table {}", GROUP.0, spec.table_name);
+    let partition = format!("partition {}", spec.name());
     for part in
         ["engine/data/tables/7", &partition, "is not what was written", "start the node again"]
     {

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use stator_proto::v1::{
-    DescribeClusterResponse, Liveness, NodeSecurity, RecentRequests, RegionLag, TableBackups,
-    TriggerHealth, WorkReport, WorkState,
+    DescribeClusterResponse, Liveness, NodeDescription, NodeSecurity, Obstacle, RecentRequests,
+    RegionLag, TableBackups, TriggerHealth, WorkReport, WorkState,
 };
 
 use super::testing::{Fault, copies, health, healthy, lose_copy, with};
@@ -150,6 +150,53 @@ fn the_consequences_of_a_lost_node_are_one_problem() {
     });
     let all = findings(&cluster, 0);
     let found = problems(&all).into_iter().map(|it| (it.level, it.trouble, it.findings.len()));
-    let expected = [(Level::Alarm, Trouble::Clocks, 1), (Level::Warning, Trouble::NodeDown, 3)];
+    let expected = [(Level::Warning, Trouble::NodeDown, 3), (Level::Alarm, Trouble::Clocks, 1)];
     assert_eq!(Vec::from_iter(found), expected, "{all:?}");
+}
+
+#[test]
+fn a_lost_quorum_is_one_problem_whose_first_advice_is_to_start_a_node() {
+    let mut cluster = with(|it| {
+        it.partitions[1].leader_node_id = None;
+        it.nodes[0].unheard_node_ids = vec![2, 3];
+        let table = &mut copies(it).tables[0];
+        (table.copies, table.obstacles) = (1, vec![Obstacle::NoQuorum.into()]);
+    });
+    assert!(findings(&cluster, 0).iter().any(|it| it.trouble == Some(Trouble::Unavailable)));
+    cluster.nodes[1..].iter_mut().for_each(|node| node.set_liveness(Liveness::Dead));
+    let all = findings(&cluster, 0);
+    let [problem] = &problems(&all)[..] else { panic!("{all:?}") };
+    assert_eq!((problem.level, problem.trouble), (Level::Alarm, Trouble::NodeDown));
+    let parts = ["unavailable", "node 2 does not", "node 3 does not", "does not hear", "--lost"];
+    assert_eq!(problem.findings.len(), parts.len(), "{all:?}");
+    assert!(problem.findings.iter().zip(parts).all(|(it, part)| it.text.contains(part)), "{all:?}");
+}
+
+#[test]
+fn a_node_is_not_blamed_for_other_causes() {
+    let causes = |fault| {
+        let mut cluster = with(fault);
+        health(&mut cluster).not_ready = vec!["why".into()];
+        Vec::from_iter(problems(&findings(&cluster, 0)).iter().map(|it| it.trouble))
+    };
+    assert_eq!(causes(|it| health(it).has_damaged_engine = true), [Trouble::Damage]);
+    assert_eq!(causes(|it| it.partitions[1].leader_node_id = None), [Trouble::Unavailable]);
+    let after_healing: Fault = |it| {
+        it.partitions[1].leader_node_id = None;
+        let liveness = Liveness::Dead.into();
+        it.nodes.push(NodeDescription { node_id: 4, liveness, ..Default::default() });
+    };
+    assert_eq!(causes(after_healing), [Trouble::NodeDown, Trouble::Unavailable]);
+}
+
+#[test]
+fn a_failing_trigger_is_a_note_before_it_is_late() {
+    let levels = |fault| Vec::from_iter(findings(&with(fault), 0).iter().map(|it| it.level));
+    assert_eq!(levels(|it| trigger(it).lag_ms = Some(5)), [Level::Info]);
+    assert_eq!(levels(|it| trigger(it).is_failing = true), [Level::Note]);
+    let late: Fault = |it| {
+        let trigger = trigger(it);
+        (trigger.is_failing, trigger.lag_ms) = (true, Some(60_000));
+    };
+    assert_eq!(levels(late), [Level::Info, Level::Warning]);
 }

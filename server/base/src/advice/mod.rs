@@ -42,7 +42,9 @@ pub use self::troubles::{Problem, Trouble, problems};
 use self::units::duration;
 pub use self::upgrade::upgrade_advice;
 #[doc(hidden)]
-pub use self::work::{SCHEDULED_BACKUP, WORK_LISTED_MAX, work_state_name, work_subject};
+pub use self::work::{
+    SCHEDULED_BACKUP, WORK_LISTED_MAX, trigger_of, work_state_name, work_subject,
+};
 
 /// Whether this program was built for a short build time instead of speed, as without `--release`.
 pub const IS_UNOPTIMIZED: bool = cfg!(unoptimized);
@@ -149,7 +151,14 @@ pub fn findings(cluster: &DescribeClusterResponse, now_ms: u64) -> Vec<Finding> 
     let with_cause = |(trouble, group): (_, Vec<Finding>)| {
         group.into_iter().map(move |finding| finding.about(trouble))
     };
-    groups.into_iter().flat_map(with_cause).collect()
+    let all = groups.into_iter().flat_map(with_cause);
+    let is_node_down = nodes::lacks_a_node(cluster);
+    // These follow the advice to start the node, because their own can lose data.
+    let (mut all, consequences): (Vec<_>, Vec<_>) =
+        all.partition(|it| !is_node_down || it.trouble != Some(Trouble::Unavailable));
+    let trouble = Some(Trouble::NodeDown);
+    all.extend(consequences.into_iter().map(|it| Finding { trouble, ..it }));
+    all
 }
 
 /// Formats a number with its noun, as in `1 item` and `2 copies`.

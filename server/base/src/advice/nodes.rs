@@ -3,7 +3,9 @@
 use stator_proto::v1::{DescribeClusterResponse, Liveness, NodeDescription};
 
 use super::units::{fine_duration, size};
-use super::{ADD_NODE, Finding, Level, Trouble, is_under_replicated, list_nodes};
+use super::{
+    ADD_NODE, Finding, Level, Trouble, is_under_replicated, list_nodes, unavailable_tables,
+};
 
 /// A disk is slow if its syncs take this long, and this many times as long as another node's. Nodes
 /// decide that themselves only while two others answer.
@@ -56,6 +58,29 @@ pub fn node_troubles(cluster: &DescribeClusterResponse, node: &NodeDescription) 
     troubles.into_iter().filter(|it| it.0).map(|(_, level, text)| level.of(text)).collect()
 }
 
+fn is_down(node: &NodeDescription) -> bool {
+    matches!(node.liveness(), Liveness::Suspect | Liveness::Dead)
+}
+
+/// Whether a node is down whose replicas have not been replaced.
+pub(super) fn lacks_a_node(cluster: &DescribeClusterResponse) -> bool {
+    let replicas = || cluster.partitions.iter().flat_map(|it| &it.replicas);
+    let mut down = cluster.nodes.iter().filter(|node| is_down(node));
+    down.any(|node| replicas().any(|it| it.node_id == node.node_id))
+}
+
+/// A running node is not ready if it is damaged, or if one of its partitions has no leader.
+fn cause_of_unready(cluster: &DescribeClusterResponse, node: &NodeDescription) -> Trouble {
+    let mut tables = cluster.copies.iter().flat_map(|it| it.catalog.iter().chain(&it.tables));
+    if is_damaged(node) || tables.any(|it| it.damaged_node_ids.contains(&node.node_id)) {
+        Trouble::Damage
+    } else if unavailable_tables(cluster).is_empty() {
+        Trouble::NodeDown
+    } else {
+        Trouble::Unavailable
+    }
+}
+
 pub(super) fn is_damaged(node: &NodeDescription) -> bool {
     node.health.as_ref().is_some_and(|health| health.has_damaged_engine)
 }
@@ -71,23 +96,27 @@ pub(super) fn has_slow_disk(cluster: &DescribeClusterResponse, node: &NodeDescri
 }
 
 pub(super) fn findings(cluster: &DescribeClusterResponse) -> impl Iterator<Item = Finding> {
-    cluster
-        .nodes
-        .iter()
-        .flat_map(|node| of_machine(cluster, node).into_iter().chain(of_health(node)))
+    let nodes = || cluster.nodes.iter();
+    let others =
+        nodes().flat_map(|it| of_machine(cluster, it).into_iter().chain(of_health(cluster, it)));
+    nodes().filter_map(|node| silence(cluster, node)).chain(others)
+}
+
+fn silence(cluster: &DescribeClusterResponse, node: &NodeDescription) -> Option<Finding> {
+    let id = node.node_id;
+    let mut tables = cluster.copies.iter().flat_map(|it| it.catalog.iter().chain(&it.tables));
+    // The finding about its copies has the same advice.
+    let is_named = tables.any(|it| is_under_replicated(it) && it.silent_node_ids.contains(&id));
+    (is_down(node) && !is_named).then(|| {
+        Level::Warning.of(format!(
+            "node {id} does not answer: start it. If it is lost for good, run `stator node remove {id}`"
+        ))
+    })
 }
 
 /// The findings about a node's network and disk.
 fn of_machine(cluster: &DescribeClusterResponse, node: &NodeDescription) -> Vec<Finding> {
     let (id, mut all) = (node.node_id, Vec::new());
-    let mut tables = cluster.copies.iter().flat_map(|it| it.catalog.iter().chain(&it.tables));
-    // The finding about its copies has the same advice.
-    let is_named = tables.any(|it| is_under_replicated(it) && it.silent_node_ids.contains(&id));
-    if matches!(node.liveness(), Liveness::Suspect | Liveness::Dead) && !is_named {
-        all.push(Level::Warning.of(format!(
-            "node {id} does not answer: start it. If it is lost for good, run `stator node remove {id}`"
-        )));
-    }
     if !node.unheard_node_ids.is_empty() {
         let others = list_nodes(&node.unheard_node_ids);
         all.push(
@@ -116,7 +145,7 @@ fn of_machine(cluster: &DescribeClusterResponse, node: &NodeDescription) -> Vec<
     all
 }
 
-fn of_health(node: &NodeDescription) -> Vec<Finding> {
+fn of_health(cluster: &DescribeClusterResponse, node: &NodeDescription) -> Vec<Finding> {
     let (id, mut all) = (node.node_id, Vec::new());
     let Some(health) = &node.health else { return all };
     if health.has_damaged_engine {
@@ -127,9 +156,8 @@ fn of_health(node: &NodeDescription) -> Vec<Finding> {
         all.push(Level::Alarm.of(text).about(Trouble::Damage));
     }
     if is_unready(node) {
-        all.push(
-            Level::Warning.of(format!("node {id} is not ready: {}", health.not_ready.join("; "))),
-        );
+        let text = format!("node {id} is not ready: {}", health.not_ready.join("; "));
+        all.push(Level::Warning.of(text).about(cause_of_unready(cluster, node)));
     }
     if health.restarts >= RESTARTS_MIN {
         all.push(Level::Warning.of(format!(

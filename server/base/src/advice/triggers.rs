@@ -18,24 +18,33 @@ pub(super) fn findings(cluster: &DescribeClusterResponse) -> impl Iterator<Item 
     let without_alarm = cluster.triggers.iter();
     let without_alarm = without_alarm
         .filter(|it| !has_alarm(cluster, WorkKind::Trigger, [&it.table_name, &it.trigger_name]));
+    let is_new_failure = |it: &TriggerHealth| is_failing(it) && trigger_problems(it).is_empty();
+    let level = if without_alarm.clone().any(is_new_failure) { Level::Note } else { Level::Info };
     // Nodes before version 0.1.4 have no account.
-    summary(&cluster.triggers).into_iter().chain(without_alarm.flat_map(trigger_problems))
+    summary(&cluster.triggers)
+        .map(|text| level.of(text))
+        .into_iter()
+        .chain(without_alarm.flat_map(trigger_problems))
+}
+
+const fn is_failing(it: &TriggerHealth) -> bool {
+    it.is_failing && !it.is_paused
 }
 
 /// One line for all triggers.
-fn summary(triggers: &[TriggerHealth]) -> Option<Finding> {
+fn summary(triggers: &[TriggerHealth]) -> Option<String> {
     let lags = triggers.iter().map(|it| it.lag_ms);
     // A lag that is unknown may be the highest.
     let lag = lags.max_by_key(|ms| ms.unwrap_or(u64::MAX))?;
     let lag = lag.map_or_else(|| "unknown".to_owned(), duration);
-    let failing = triggers.iter().filter(|it| it.is_failing && !it.is_paused).count();
+    let failing = triggers.iter().filter(|it| is_failing(it)).count();
     let paused = triggers.iter().filter(|it| it.is_paused).count();
     let states = [(failing, "failing"), (paused, "paused")].into_iter().filter(|it| it.0 > 0);
     let states = String::from_iter(states.map(|(count, state)| format!(", {count} {state}")));
     let at_least = if triggers.len() >= TRIGGERS_LISTED_MAX { "at least " } else { "" };
     let all = format!("{at_least}{}", counted(triggers.len(), "trigger"));
     let more = if failing > 0 { ". `stator trigger list` has the errors" } else { "" };
-    Some(Level::Info.of(format!("{all}{states}: the highest lag is {lag}{more}")))
+    Some(format!("{all}{states}: the highest lag is {lag}{more}"))
 }
 
 /// What the stored state of a trigger adds to the reports of its workers.

@@ -70,17 +70,15 @@ pub struct Problem<'a> {
     pub findings: Vec<&'a Finding>,
 }
 
-/// Groups the alarms and warnings by their cause. Groups with an alarm come first.
+/// Groups the alarms and warnings by their cause, in the order of [`Trouble`].
 #[must_use]
 pub fn problems(findings: &[Finding]) -> Vec<Problem<'_>> {
     let mut groups = BTreeMap::<_, Vec<&Finding>>::new();
     for finding in findings.iter().filter(|it| it.level.is_problem()) {
         groups.entry(finding.trouble.unwrap_or(Trouble::Work)).or_default().push(finding);
     }
-    let mut all = Vec::from_iter(groups.into_iter().filter_map(|(trouble, mut findings)| {
+    Vec::from_iter(groups.into_iter().filter_map(|(trouble, mut findings)| {
         findings.sort_by_key(|it| it.level);
         Some(Problem { level: findings.first()?.level, trouble, findings })
-    }));
-    all.sort_by_key(|it| it.level);
-    all
+    }))
 }

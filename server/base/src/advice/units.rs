@@ -38,15 +38,17 @@ pub fn duration(ms: u64) -> String {
 /// Like [`duration`], but without rounding, for settings.
 #[must_use]
 pub fn exact_duration(ms: u64) -> String {
+    if ms < 1000 {
+        return format!("{ms} ms");
+    }
+    let seconds = (ms % 60_000) as f64 / 1e3;
     let parts = [
-        (ms / 3_600_000, "h"),
-        (ms / 60_000 % 60, "min"),
-        (ms / 1000 % 60, "s"),
-        (ms % 1000, "ms"),
+        (count(ms / 3_600_000), "h"),
+        (count(ms / 60_000 % 60), "min"),
+        (seconds.to_string(), "s"),
     ];
-    let parts =
-        parts.into_iter().filter(|(number, unit)| *number > 0 || (ms == 0 && *unit == "ms"));
-    Vec::from_iter(parts.map(|(number, unit)| format!("{} {unit}", count(number)))).join(" ")
+    let parts = parts.into_iter().filter(|(number, _)| number != "0");
+    Vec::from_iter(parts.map(|(number, unit)| format!("{number} {unit}"))).join(" ")
 }
 
 /// Like [`duration`], for times that can be below a millisecond.
@@ -80,6 +82,6 @@ mod tests {
         );
         assert_eq!([0.5, 1500.0, 600e3].map(fine_duration), ["0.50 ms", "1.5 s", "10 min"]);
         assert_eq!([199_600, 9_000_000].map(duration), ["3 min 20 s", "2 h 30 min"]);
-        assert_eq!([0, 10_500, 7_229_000].map(exact_duration), ["0 ms", "10 s 500 ms", "2 h 29 s"]);
+        assert_eq!([0, 10_501, 7_229_000].map(exact_duration), ["0 ms", "10.501 s", "2 h 29 s"]);
     }
 }

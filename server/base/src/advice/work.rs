@@ -63,15 +63,20 @@ fn problems_of(
     cluster.work.iter().filter(move |it| is_problem(it) && it.kind == kind.name())
 }
 
+/// The subject of a report, if that is a trigger and the cluster lists it.
+#[doc(hidden)]
+#[must_use]
+pub fn trigger_of<'a>(
+    cluster: &'a DescribeClusterResponse,
+    report: &WorkReport,
+) -> Option<&'a TriggerHealth> {
+    let mut all = cluster.triggers.iter().filter(|_| kind_of(report) == Some(WorkKind::Trigger));
+    all.find(|it| (&it.table_name, &it.trigger_name) == (&report.table_name, &report.name))
+}
+
 pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
     let mut problems = cluster.work.iter().filter(|it| is_problem(it));
-    let with_trigger = |report: &WorkReport| {
-        let is_subject = |it: &&TriggerHealth| {
-            kind_of(report) == Some(WorkKind::Trigger)
-                && (&it.table_name, &it.trigger_name) == (&report.table_name, &report.name)
-        };
-        alarm(report, cluster.triggers.iter().find(is_subject))
-    };
+    let with_trigger = |report: &WorkReport| alarm(report, trigger_of(cluster, report));
     let mut all: Vec<_> = problems.by_ref().take(LINES_MAX).map(with_trigger).collect();
     let others = problems.count();
     if others > 0 {
@@ -83,7 +88,7 @@ pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
     all
 }
 
-/// `trigger` describes the subject, if that is a trigger and the cluster lists it.
+/// `trigger` is from [`trigger_of`].
 pub(super) fn alarm(report: &WorkReport, trigger: Option<&TriggerHealth>) -> Finding {
     let (subject, remedy) = subject_and_remedy(report);
     let error = report.error.as_ref().map(|error| format!(" ({error})")).unwrap_or_default();

@@ -2,7 +2,7 @@
 //! a banner, and all findings with one cause share it.
 
 use maud::{Markup, html};
-use stator_server_data::advice::{self, Finding, Level, Trouble, counted};
+use stator_server_data::advice::{self, Finding, Level, Problem, Trouble, counted};
 
 use super::hot_keys;
 use crate::format::with_commands;
@@ -10,14 +10,29 @@ use crate::layout::badge;
 use crate::snapshot::Snapshot;
 use crate::visit::Visit;
 
-/// A banner, or the list of notes, has at most so many lines.
+/// The folded part of a banner, or the list of notes, has at most so many lines.
 const LINES_MAX: usize = 20;
 
 struct Banner {
     level: Level,
     title: &'static str,
     trouble: Trouble,
+    /// The first alarm, which is the effect, and the first warning, which has the remedy.
     lines: Vec<Markup>,
+    folded: Vec<Markup>,
+}
+
+impl Banner {
+    fn of(problem: &Problem<'_>) -> Self {
+        let (mut lines, mut folded) = (Vec::new(), Vec::new());
+        for same_level in problem.findings.chunk_by(|a, b| a.level == b.level) {
+            let mut texts = same_level.iter().map(|it| with_commands(&it.text));
+            lines.extend(texts.next());
+            folded.extend(texts);
+        }
+        let (level, trouble) = (problem.level, problem.trouble);
+        Self { level, title: trouble.title(), trouble, lines, folded }
+    }
 }
 
 pub(super) struct Findings {
@@ -29,16 +44,11 @@ pub(super) struct Findings {
 impl Findings {
     pub(super) fn of(visit: &Visit<'_>, snapshot: &Snapshot) -> Self {
         let mut all = advice::findings(&snapshot.cluster, snapshot.now_ms);
-        let mut banners = Vec::from_iter(advice::problems(&all).into_iter().map(|it| Banner {
-            level: it.level,
-            title: it.trouble.title(),
-            trouble: it.trouble,
-            lines: it.findings.iter().map(|it| with_commands(&it.text)).collect(),
-        }));
-        let lines = Vec::from_iter(hot_keys::problems(visit, snapshot));
+        let mut banners = Vec::from_iter(advice::problems(&all).iter().map(Banner::of));
+        let mut lines = Vec::from_iter(hot_keys::problems(visit, snapshot));
         if !lines.is_empty() {
-            let (level, trouble) = (Level::Warning, Trouble::Requests);
-            banners.push(Banner { level, title: "A key is hot", trouble, lines });
+            let (level, trouble, folded) = (Level::Warning, Trouble::Requests, lines.split_off(1));
+            banners.push(Banner { level, title: "A key is hot", trouble, lines, folded });
         }
         all.retain(|it| !it.level.is_problem());
         all.sort_by_key(|it| it.level);
@@ -49,8 +59,8 @@ impl Findings {
     pub(super) fn badges(&self) -> Markup {
         let notes = self.others.iter().filter(|it| it.level == Level::Note).count();
         html! {
-            @match self.banners.first() {
-                Some(worst) => (badge(tone(worst.level), &counted(self.banners.len(), "problem"))),
+            @match self.banners.iter().map(|it| it.level).min() {
+                Some(worst) => (badge(tone(worst), &counted(self.banners.len(), "problem"))),
                 None if notes == 0 => (badge("good", "No problems")),
                 None => {}
             }
@@ -60,18 +70,17 @@ impl Findings {
 
     pub(super) fn banners(&self) -> Markup {
         html! {
-            @for Banner { level, title, trouble, lines } in &self.banners {
-                div class={ "finding " (tone(*level)) } {
-                    strong { (title) } " · " (advice_link(*trouble))
-                    @for line in lines.iter().take(1) { p { (line) } }
-                    @if lines.len() > 1 {
+            @for Banner { level, title, trouble, lines, folded } in &self.banners {
+                (banner(*level, title, *trouble, &html! {
+                    @for line in lines { p { (line) } }
+                    @if !folded.is_empty() {
                         details id={ "more-" (title.replace(' ', "-")) } {
-                            summary .soft { (lines.len() - 1) " more" }
-                            @for line in lines.iter().take(LINES_MAX).skip(1) { p { (line) } }
-                            (rest(lines.len()))
+                            summary .soft { (folded.len()) " more" }
+                            @for line in folded.iter().take(LINES_MAX) { p { (line) } }
+                            (rest(folded.len()))
                         }
                     }
-                }
+                }))
             }
         }
     }
@@ -91,6 +100,18 @@ impl Findings {
                     }
                     (rest(self.others.len()))
                 }
+            }
+        }
+    }
+}
+
+/// The banner for all `lines` with one cause. It is empty without lines.
+pub(super) fn banner(level: Level, title: &str, trouble: Trouble, lines: &Markup) -> Markup {
+    html! {
+        @if !lines.0.is_empty() {
+            div class={ "finding " (tone(level)) } {
+                strong { (title) } " · " (advice_link(trouble))
+                (lines)
             }
         }
     }

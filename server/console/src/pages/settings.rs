@@ -123,7 +123,7 @@ pub(crate) async fn create_index(visit: &Visit<'_>, table: &str) -> Result<Reply
 pub(super) fn index_added(visit: &Visit<'_>, table: &str) -> Reply {
     let name = visit.form.get("name").trim();
     let text =
-        html! { "The index " (name) " is added. You can search it when its state is active." };
+        html! { "The index " (name) " is added. You can search it when its status is ACTIVE." };
     visit.done(&format!("/tables/{table}"), text)
 }
 

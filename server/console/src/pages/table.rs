@@ -87,9 +87,9 @@ async fn failed_restore(visit: &Visit<'_>, name: &str) -> Option<Error> {
     ))
 }
 
-/// The status of a table or an index, from DynamoDB's name for it.
+/// The status of a table or an index. As in the commands and the SDKs, it has DynamoDB's name.
 pub(super) fn status(name: &str) -> Markup {
-    badge(if name == "ACTIVE" { "good" } else { "plain" }, &name.to_lowercase())
+    badge(if name == "ACTIVE" { "good" } else { "plain" }, name)
 }
 
 /// The status of a table, or of its index `TABLE:INDEX`. It is green only if the snapshot shows a
@@ -101,7 +101,7 @@ fn status_of(name: &str, recorded: &str, snapshot: Option<&Snapshot>) -> Markup 
     match lacks_leader {
         Some(true) if recorded == "ACTIVE" => badge("alarm", "unavailable"),
         Some(_) => status(recorded),
-        None => badge("plain", &recorded.to_lowercase()),
+        None => badge("plain", recorded),
     }
 }
 
@@ -118,13 +118,13 @@ fn settings(table: &TableDescription, state: &Markup, record: Option<&TableRecor
     let regions: Vec<_> = table.replicas.iter().map(|replica| &*replica.region_name).collect();
     html! {
         dl .facts {
-            dt { "State" } dd { (state) }
+            dt { "Status" } dd { (state) }
             dt { "Partition key" } dd { (keys(table.key_schema.partition_keys())) }
             dt { "Sort key" } dd { (keys(table.key_schema.sort_keys())) }
             dt { "Stream" } dd { (stream.map_or("off", |stream| stream.view.name())) }
             @if let Some(record) = record {
                 dt { "Expiry" }
-                dd { @if let Some(name) = &record.settings.expires_by { "by " code { (attribute_name(name)) } } @else { "off" } }
+                dd { @if let Some(name) = &record.settings.expires_by { "ENABLED, by " code { (attribute_name(name)) } } @else { "DISABLED" } }
                 @let recovery = record.settings.archive.as_ref().and_then(|it| it.recovery.as_ref());
                 dt { "Point-in-time recovery" } dd { (recovery.map_or_else(|| "off".to_owned(), |it| counted(it.days, "day"))) }
                 dt { "Copies" } dd { (record.copies.map_or_else(|| "as the cluster".to_owned(), |it| it.to_string())) }
@@ -183,7 +183,7 @@ fn indexes(
         "Partition key",
         "Sort key",
         "Attributes",
-        "State",
+        "Status",
         ">Partitions",
         ">Entries",
     ];

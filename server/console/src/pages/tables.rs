@@ -39,7 +39,7 @@ pub(crate) async fn list(visit: &Visit<'_>) -> Result<Page> {
                     label { "Name contains" input name="filter" type="search" value=(filter); }
                     button { "Filter" }
                 }
-                (grid(&["Table", "State", ">Items", ">Size", ">Partitions", ">Copies", ">Requests/s"], &rows))
+                (grid(&["Table", "Status", ">Items", ">Size", ">Partitions", ">Copies", ">Requests/s"], &rows))
                 @if let Some(next) = next { p { a href=(next) { "Next page" } } }
             }
         }

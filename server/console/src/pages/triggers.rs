@@ -5,10 +5,11 @@ use stator_model::api::{
     ListTriggerFailures, ListTriggers, OperationKind, ResendTriggerFailure, TriggerDescription,
 };
 use stator_model::{Error, ErrorKind, Result};
-use stator_server_data::advice::counted;
+use stator_server_data::advice::{Level, Trouble, counted};
 use stator_server_entry::{Action, Scope};
 
 use super::changes;
+use super::problems::banner;
 use super::trigger_forms::{creation_form, deletion_form, fields_of, pause_button, update_form};
 use crate::Reply;
 use crate::format::{count, duration, link, moment};
@@ -54,17 +55,34 @@ fn overview(visit: &Visit<'_>, triggers: &[TriggerDescription]) -> Markup {
             } @else {
                 (grid(&["Trigger", "State", "Receiver", ">Lag", ">Delivered", ">Filtered", ">Abandoned batches", ""], &rows))
             }
-            @for trigger in triggers {
-                @if let Some(why) = &trigger.last_error { p .finding.warning.wrap { "The trigger " (trigger.trigger_name) " fails: " (why) } }
-                @for why in &trigger.warnings { p .finding.warning.wrap { "The trigger " (trigger.trigger_name) ": " (why) } }
-                @if let Some(ms) = trigger.missed_ms {
-                    p .finding.alarm {
-                        "The trigger " (trigger.trigger_name) " missed expired changes at " (moment(ms)) ". Update its receiver from a scan, then run "
-                        code { "stator trigger dismiss " (trigger.table_name) " " (trigger.trigger_name) } "."
-                    }
+            (banners(triggers))
+        }
+    }
+}
+
+/// One banner for each cause, with a line for each trigger. The other remarks are plain text.
+fn banners(triggers: &[TriggerDescription]) -> Markup {
+    let error =
+        |it: &TriggerDescription| html! { @if let Some(why) = &it.last_error { ": " (why) } };
+    let losses = html! {
+        @for it in triggers {
+            @if it.abandoned > 0 { p { (it.trigger_name) " has abandoned " (counted(it.abandoned, "batch")) (error(it)) } }
+            @if let Some(ms) = it.missed_ms {
+                p {
+                    (it.trigger_name) " missed expired changes at " (moment(ms)) ". Update its receiver from a scan, then run "
+                    code { "stator trigger dismiss " (it.table_name) " " (it.trigger_name) } "."
                 }
             }
         }
+    };
+    let with_error = triggers.iter().filter(|it| it.last_error.is_some() && it.abandoned == 0);
+    let (failing, others): (Vec<_>, Vec<_>) = with_error.partition(|it| it.state() == "failing");
+    let failing = html! { @for it in failing { p { (it.trigger_name) (error(it)) } } };
+    html! {
+        (banner(Level::Alarm, Trouble::TriggerLoss.title(), Trouble::TriggerLoss, &losses))
+        (banner(Level::Warning, "A trigger is failing", Trouble::TriggerLag, &failing))
+        @for it in others { p .soft.wrap { "The last error of " (it.trigger_name) (error(it)) } }
+        @for it in triggers { @for why in &it.warnings { p .soft.wrap { "The trigger " (it.trigger_name) ": " (why) } } }
     }
 }
 

@@ -4,9 +4,10 @@ use maud::{Markup, html};
 use stator_model::Result;
 use stator_proto::v1::{WorkReport, WorkState};
 use stator_server_data::advice::{
-    WORK_LISTED_MAX as LISTED_MAX, counted, work_state_name, work_subject,
+    WORK_LISTED_MAX as LISTED_MAX, counted, trigger_of, work_state_name, work_subject,
 };
 
+use super::triggers;
 use crate::format::duration;
 use crate::layout::{Page, Section, badge, grid};
 use crate::snapshot::Snapshot;
@@ -32,7 +33,7 @@ pub(crate) async fn show(visit: &Visit<'_>) -> Result<Page> {
     let rows = html! {
         @for report in &snapshot.cluster.work {
             tr {
-                (first_cells(report))
+                (first_cells(&snapshot, report))
                 td .number { (duration(report.stalled_ms)) }
                 td .number { (report.workers) }
                 td { @if report.node_id > 0 { "node " (report.node_id) } @else { "–" } }
@@ -53,7 +54,7 @@ pub(super) fn summary(snapshot: &Snapshot) -> Markup {
     let all = &snapshot.cluster.work;
     let pending = all.iter().filter(|it| it.state() != WorkState::Idle).take(SUMMARY_MAX);
     html! {
-        (table(snapshot, &["Work", "State", ">Lag"], &html! { @for it in pending { tr { (first_cells(it)) } } }))
+        (table(snapshot, &["Work", "State", ">Lag"], &html! { @for it in pending { tr { (first_cells(snapshot, it)) } } }))
         @if !all.is_empty() { p { a href="/work" { "Show " (counted(all.len(), "entry")) " with details" } } }
     }
 }
@@ -67,11 +68,24 @@ fn table(snapshot: &Snapshot, heads: &[&str], rows: &Markup) -> Markup {
     }
 }
 
-fn first_cells(report: &WorkReport) -> Markup {
-    let tone = if report.state >= WorkState::NearLoss as i32 { "alarm" } else { "plain" };
+fn first_cells(snapshot: &Snapshot, report: &WorkReport) -> Markup {
+    let (subject, trigger) = (work_subject(report), trigger_of(&snapshot.cluster, report));
+    let is_failing = trigger.is_some_and(|it| it.is_failing && !it.is_paused);
+    let state = match report.state() {
+        WorkState::NearLoss => "changes expire soon",
+        WorkState::Lost => "lost changes",
+        other => work_state_name(other),
+    };
     html! {
-        td .wrap.long { (work_subject(report)) }
-        td { (badge(tone, work_state_name(report.state()))) }
+        td .wrap.long {
+            @if let Some(it) = trigger { a href=(triggers::path_of(&it.table_name, &it.trigger_name, "")) { (subject) } }
+            @else { (subject) }
+        }
+        td .wrap {
+            @if is_failing { (badge("warning", "failing")) " " }
+            @if report.state >= WorkState::NearLoss as i32 { (badge("alarm", state)) }
+            @else if !is_failing { (badge("plain", state)) }
+        }
         td .number { (duration(report.lag_ms)) }
     }
 }

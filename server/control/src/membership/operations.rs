@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use futures::future::BoxFuture;
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{CATALOG_GROUP, NodeRecord};
-use stator_consensus::NodeId;
+use stator_consensus::{GroupId, NodeId};
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::v1;
 use stator_server_data::advice::counted;
@@ -106,7 +106,7 @@ fn check_removal(cluster: &ClusterState, node: NodeId) -> Result<()> {
     }
     let names = lost.iter().take(NAMED_PARTITIONS_MAX).map(|partition| match partition.group {
         group if group == CATALOG_GROUP.0 => "the catalog".to_owned(),
-        group => format!("partition {group} of {}", partition.table.name),
+        group => format!("partition {}", GroupId(group).name_in(&partition.table.name)),
     });
     let mut names = names.collect::<Vec<_>>().join(", ");
     if lost.len() > NAMED_PARTITIONS_MAX {

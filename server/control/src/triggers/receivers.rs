@@ -76,7 +76,7 @@ impl TriggerOperations {
             let problem = match answer.map(|it| it.problem) {
                 Ok(None) => continue,
                 Ok(Some(why)) => format!("cannot deliver its changes: {why}"),
-                Err(_) => "did not answer: check --trigger-hosts and the secret there".to_owned(),
+                Err(_) => "did not answer, so the receiver was not checked there".to_owned(),
             };
             by_problem.entry(problem).or_default().push(node.0.to_string());
         }

@@ -163,7 +163,8 @@ fn plan_inheritance(
         (_, Some((_, node))) => Err(unavailable(&format!(
             "node {node} has missed a split of table {}, and has the only readable items of partition {}. That partition or its parent \
              still has a quorum: repair its replicas (see `stator status`) or wait, and run the command again",
-            table.name, partition.group.0
+            table.name,
+            partition.group.name_in(&table.name)
         ))),
     }
 }

@@ -77,7 +77,7 @@ fn a_rebuild_needs_a_quorum_of_other_complete_replicas() {
         let (Objection::Temporary(message)
         | Objection::Rebuilding(message)
         | Objection::Permanent(message)) = objection;
-        assert!(message.contains("partition 7 of table music"), "{message}");
+        assert!(message.contains("partition music/7"), "{message}");
         assert!(message.contains(why), "{message}");
     }
 }

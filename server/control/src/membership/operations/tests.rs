@@ -25,7 +25,7 @@ fn a_silent_node_is_removed_only_if_all_partitions_keep_a_quorum() {
     assert_eq!(refusal(&cluster, 3, Removed), "");
     cluster.silence(2);
     let why = refusal(&cluster, 3, Removed);
-    assert!(why.contains("leave the catalog, partition 1 of music without a quorum"), "{why}");
+    assert!(why.contains("leave the catalog, partition music/1 without a quorum"), "{why}");
     assert!(why.contains("`stator node remove 2 3 --lost`"), "{why}");
     cluster.records = Err(Error::internal("no leader"));
     assert!(refusal(&cluster, 3, Removed).contains("--lost"));
@@ -38,7 +38,7 @@ fn a_stopped_replica_is_no_part_of_a_quorum() {
     cluster.silence(3);
     let report = cluster.reports.get_mut(&NodeId(2)).expect("node 2 answers");
     report.groups[1].set_role(stator_proto::peer::v1::ReplicaRole::Stopped);
-    assert!(refusal(&cluster, 3, Removed).contains("leave partition 1 of music without a quorum"));
+    assert!(refusal(&cluster, 3, Removed).contains("leave partition music/1 without a quorum"));
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn both_majorities_of_a_joint_configuration_count() {
     cluster.change(1, SetLearners, &[3]);
     cluster.change(1, SetVoters, &[1, 2, 3]);
     cluster.silence(2);
-    assert!(refusal(&cluster, 2, Removed).contains("partition 1 of pair"));
+    assert!(refusal(&cluster, 2, Removed).contains("partition pair/1"));
 }
 
 #[test]
