@@ -51,7 +51,7 @@ fn a_lost_node_a_slow_disk_and_a_hot_key_are_shown_together() {
 fn a_lost_quorum_has_one_banner_and_a_short_status() {
     let dir = directory();
     let (mut nodes, database) = three_nodes(dir.path(), |_, _| {});
-    let create = "table create single --key id:S --copies 1 --partitions 64 --wait";
+    let create = "table create single --key id:S --copies 1 --partitions 90 --wait";
     database.run(&Vec::from_iter(create.split(' '))).ok();
     nodes[2].kill();
     let console = Port::of(&nodes[0], "admin");
@@ -62,6 +62,7 @@ fn a_lost_quorum_has_one_banner_and_a_short_status() {
 
     let status = database.run(&["status"]).out;
     assert!(status.contains("\nA node is down: see https://"), "{status}");
-    assert_eq!(status.lines().filter(|line| line.starts_with("single/")).count(), 20, "{status}");
+    let rows = status.lines().skip_while(|line| !line.starts_with("PARTITION")).skip(1);
+    assert_eq!(rows.take_while(|line| !line.starts_with("and ")).count(), 20, "{status}");
     assert!(status.contains(" more, which `stator status --output json` lists"), "{status}");
 }
