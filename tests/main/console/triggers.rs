@@ -33,6 +33,7 @@ async fn a_trigger_is_created_repaired_and_deleted() {
     let advice = console.get("/").link("What to do").expect("a link");
     assert!(advice.ends_with("/troubles.md#a-trigger-has-lost-changes"), "{advice}");
     console.get("/work").shows(200, "the trigger ship of orders failing lost changes");
+    console.wait_for(LIST, &["A trigger has lost changes", "ship: the last batch was abandoned"]);
     press("resend", "id", &id).shows(400, "failed again");
     assert_eq!(submit(ONE, "/fixed", "").shows(200, "ship is saved").field("retries"), "");
     press("resend", "id", &id).shows(200, "No batch waits");

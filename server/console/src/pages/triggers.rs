@@ -66,7 +66,9 @@ fn banners(triggers: &[TriggerDescription]) -> Markup {
         |it: &TriggerDescription| html! { @if let Some(why) = &it.last_error { ": " (why) } };
     let losses = html! {
         @for it in triggers {
-            @if it.abandoned > 0 { p { (it.trigger_name) " has abandoned " (counted(it.abandoned, "batch")) (error(it)) } }
+            @if it.abandoned > 0 {
+                p { (it.trigger_name) (error(it)) @if it.last_error.is_none() { " has abandoned " (counted(it.abandoned, "batch")) } }
+            }
             @if let Some(ms) = it.missed_ms {
                 p {
                     (it.trigger_name) " missed expired changes at " (moment(ms)) ". Update its receiver from a scan, then run "
