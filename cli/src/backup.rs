@@ -193,7 +193,9 @@ pub(super) async fn create_unless_present(
 
 pub(super) fn note_shared_disk(shares_disk: bool) {
     if shares_disk {
-        note("The backups are on the same disk as the data. --backup-store puts them elsewhere.");
+        note(
+            "The backups are on the same disk as the data. Give --backup-store a bucket, or another disk.",
+        );
     }
 }
 

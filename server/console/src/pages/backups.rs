@@ -72,7 +72,7 @@ fn row(backup: &BackupDescription) -> Markup {
 }
 
 pub(super) fn shared_disk_note() -> Markup {
-    html! { p .soft { "The backups are on the same disk as the data. " code { "--backup-store" } " keeps them elsewhere." } }
+    html! { p .soft { "The backups are on the same disk as the data. Give " code { "--backup-store" } " a bucket, or another disk." } }
 }
 
 /// Asks for a table, unless the form is on the page of one.
