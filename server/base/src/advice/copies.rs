@@ -15,6 +15,11 @@ pub const fn is_under_replicated(table: &TableCopies) -> bool {
     table.copies < table.copies_wanted && !table.in_transition
 }
 
+/// The copies of the catalog and of each table.
+pub(super) fn all_copies(cluster: &DescribeClusterResponse) -> impl Iterator<Item = &TableCopies> {
+    cluster.copies.iter().flat_map(|it| it.catalog.iter().chain(&it.tables))
+}
+
 /// Describes an obstacle and its solution.
 fn solution(obstacle: Obstacle) -> String {
     match obstacle {

@@ -37,7 +37,9 @@ pub use self::splits::{split_text, splits_of};
 pub use self::stop::{StopCheck, StopVerdict};
 pub use self::tables::unavailable_tables;
 #[doc(hidden)]
-pub use self::triggers::{TRIGGER_LAG_MS, TRIGGERS_LISTED_MAX, trigger_problems, trigger_report};
+pub use self::triggers::{
+    TRIGGER_LAG_MS, TRIGGERS_LISTED_MAX, is_failing, trigger_problems, trigger_report,
+};
 pub use self::troubles::{Problem, Trouble, problems};
 use self::units::duration;
 pub use self::upgrade::upgrade_advice;
@@ -122,13 +124,12 @@ pub fn findings(cluster: &DescribeClusterResponse, now_ms: u64) -> Vec<Finding> 
     if let Some(why) = founding(cluster) {
         return vec![Level::Warning.of(why).about(Trouble::NodeDown)];
     }
-    let counted = cluster.copies.iter().flat_map(|it| it.catalog.iter().chain(&it.tables));
     let upgrade = upgrade_advice(cluster).map(|text| Level::Note.of(text));
     let settings = [upgrade, upgrade::stale_holds(cluster), compression::pending(cluster)];
     // A finding keeps a cause that its module has given it.
     let groups = [
         (Trouble::Unavailable, tables::findings(cluster)),
-        (Trouble::Copies, missing_copies(counted)),
+        (Trouble::Copies, missing_copies(copies::all_copies(cluster))),
         (Trouble::Work, work::findings(cluster)),
         (Trouble::Placement, placement::findings(cluster).collect()),
         (Trouble::Settings, settings.into_iter().flatten().collect()),

@@ -2,6 +2,7 @@
 
 use stator_proto::v1::{DescribeClusterResponse, Liveness, NodeDescription};
 
+use super::copies::all_copies;
 use super::units::{fine_duration, size};
 use super::{
     ADD_NODE, Finding, Level, Trouble, is_under_replicated, list_nodes, unavailable_tables,
@@ -71,8 +72,8 @@ pub(super) fn lacks_a_node(cluster: &DescribeClusterResponse) -> bool {
 
 /// A running node is not ready if it is damaged, or if one of its partitions has no leader.
 fn cause_of_unready(cluster: &DescribeClusterResponse, node: &NodeDescription) -> Trouble {
-    let mut tables = cluster.copies.iter().flat_map(|it| it.catalog.iter().chain(&it.tables));
-    if is_damaged(node) || tables.any(|it| it.damaged_node_ids.contains(&node.node_id)) {
+    if is_damaged(node) || all_copies(cluster).any(|it| it.damaged_node_ids.contains(&node.node_id))
+    {
         Trouble::Damage
     } else if unavailable_tables(cluster).is_empty() {
         Trouble::NodeDown
@@ -104,9 +105,9 @@ pub(super) fn findings(cluster: &DescribeClusterResponse) -> impl Iterator<Item 
 
 fn silence(cluster: &DescribeClusterResponse, node: &NodeDescription) -> Option<Finding> {
     let id = node.node_id;
-    let mut tables = cluster.copies.iter().flat_map(|it| it.catalog.iter().chain(&it.tables));
     // The finding about its copies has the same advice.
-    let is_named = tables.any(|it| is_under_replicated(it) && it.silent_node_ids.contains(&id));
+    let is_named =
+        all_copies(cluster).any(|it| is_under_replicated(it) && it.silent_node_ids.contains(&id));
     (is_down(node) && !is_named).then(|| {
         Level::Warning.of(format!(
             "node {id} does not answer: start it. If it is lost for good, run `stator node remove {id}`"

@@ -27,7 +27,9 @@ pub(super) fn findings(cluster: &DescribeClusterResponse) -> impl Iterator<Item 
         .chain(without_alarm.flat_map(trigger_problems))
 }
 
-const fn is_failing(it: &TriggerHealth) -> bool {
+/// Whether a trigger runs, and its last call has failed.
+#[must_use]
+pub const fn is_failing(it: &TriggerHealth) -> bool {
     it.is_failing && !it.is_paused
 }
 

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use stator_model::Result;
 use stator_proto::v1::{WorkReport, WorkState};
 use stator_server_data::advice::{
-    WORK_LISTED_MAX as LISTED_MAX, counted, trigger_of, work_state_name, work_subject,
+    WORK_LISTED_MAX as LISTED_MAX, counted, is_failing, trigger_of, work_state_name, work_subject,
 };
 
 use super::triggers;
@@ -70,7 +70,7 @@ fn table(snapshot: &Snapshot, heads: &[&str], rows: &Markup) -> Markup {
 
 fn first_cells(snapshot: &Snapshot, report: &WorkReport) -> Markup {
     let (subject, trigger) = (work_subject(report), trigger_of(&snapshot.cluster, report));
-    let is_failing = trigger.is_some_and(|it| it.is_failing && !it.is_paused);
+    let is_failing = trigger.is_some_and(is_failing);
     let state = match report.state() {
         WorkState::NearLoss => "changes expire soon",
         WorkState::Lost => "lost changes",
