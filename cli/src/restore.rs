@@ -129,8 +129,10 @@ pub(crate) async fn run(restore: Restore) -> Result<(), Failure> {
         }
         let request = partitions.into_iter().fold(request, |it, count| it.partitions(count));
         let request = request.allows_partial(partial).target_table_name(target);
-        let failed = |error| connection.clone().about(source).backup_failure(error);
-        follow(connection, request.send().await.map_err(failed)?, partitions, bars).await
+        match request.send().await {
+            Ok(started) => follow(connection, started, partitions, bars).await,
+            Err(error) => Err(moment::failure(connection, source, moment_ms, error).await),
+        }
     });
     for_each_table(bars, restores).await
 }
@@ -201,7 +203,7 @@ async fn common_moment(
                 break Some(recovery.latest_ms);
             }
             if !std::mem::replace(&mut is_noted, true) {
-                note("Waiting until that moment has reached the backup store.");
+                note("Waiting for the upload of that moment: by default, up to a minute.");
             }
             tokio::time::sleep(5 * POLL_EVERY).await;
         };

@@ -251,11 +251,11 @@ impl Create {
         if !self.wait {
             // The answer has DynamoDB's status, although the table is usually ready by now.
             let table = describe(&connection, &self.table).await.unwrap_or(created);
-            return show(&connection, &table, self.output).await;
+            return show(&connection, &table, None, self.output).await;
         }
         let active = client.wait_until_active(&self.table).await;
         active.map_err(|error| connection.failure(error))?;
-        show(&connection, &describe(&connection, &self.table).await?, self.output).await
+        show(&connection, &describe(&connection, &self.table).await?, None, self.output).await
     }
 }
 

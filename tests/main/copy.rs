@@ -85,7 +85,10 @@ fn a_copy_follows_changes_and_splits_until_it_is_finished() {
         let pair = Pair::start(&[], &format!(" --stream {view}"));
         run(&pair.source, "table ttl music --by ends");
         let has_expiry = || run(&pair.target, "table ttl music").contains("ends");
-        let first = pair.follow(&["--follow"]);
+        let mut first = pair.follow(&["--follow"]);
+        let notes = lines(first.0.stderr.take().expect("a pipe"));
+        let mut notes = std::iter::from_fn(|| notes.recv_timeout(PATIENCE).ok());
+        assert!(notes.any(|line| line.starts_with("lag ")), "the first round reports its lag");
         assert!(pair.copy(&["--follow"]).refused(1).contains("already running"));
         drop(first);
         pair.put(200..400, "before the split");

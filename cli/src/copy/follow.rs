@@ -81,7 +81,7 @@ pub(super) async fn run(
     file: &ProgressFile,
 ) -> Result<(), Failure> {
     let mut readers = BTreeMap::<String, Reader>::new();
-    let (mut written_at, mut reported, mut listed) = (Instant::now(), Instant::now(), None);
+    let (mut written_at, mut report_at, mut listed) = (Instant::now(), Instant::now(), None);
     let (mut is_finishing, mut is_announced) = (false, false);
     loop {
         // A listing can lack a new shard, so another one follows the last write.
@@ -119,16 +119,17 @@ pub(super) async fn run(
         if has_caught_up && is_finishing {
             return Ok(());
         }
-        if has_caught_up && !is_announced {
-            print_status("caught up");
-        } else if !has_caught_up && reported.elapsed() >= REPORT_EVERY {
+        if !is_announced && Instant::now() >= report_at {
             let waits = if is_finishing { "; waiting until the writes have stopped" } else { "" };
             note(format_args!(
                 "lag {}, {} applied{waits}",
                 crate::output::duration(lag_s.saturating_mul(1000)),
                 counted(progress.changes, "change")
             ));
-            reported = Instant::now();
+            report_at = Instant::now() + REPORT_EVERY;
+        }
+        if has_caught_up && !is_announced {
+            print_status("caught up");
         }
         is_announced = has_caught_up;
         // Each call can cost money, so the empty pages are counted only once the writes pause.

@@ -1,8 +1,10 @@
 //! Moments on the command line.
 
 use jiff::{Span, SpanRelativeTo, Timestamp};
+use stator_client::ErrorCode;
 
-use crate::output::{first_second, time};
+use crate::endpoints::Connection;
+use crate::output::{Failure, first_second, time};
 
 /// Parses a time with its zone, or a time before now. Returns milliseconds since the Unix epoch.
 pub(crate) fn parse(text: &str) -> Result<u64, String> {
@@ -23,6 +25,30 @@ pub(crate) fn window(earliest_ms: u64, latest_ms: u64) -> [String; 2] {
         second_ms if second_ms <= latest_ms => [second_ms, latest_ms].map(time),
         _ => [earliest_ms, latest_ms].map(exact),
     }
+}
+
+/// Converts the refusal of a restore. The server's text about a moment that is too early also names
+/// the last upload as a limit, but the command waits for later ones.
+pub(super) async fn failure(
+    connection: &Connection,
+    table: &str,
+    moment_ms: Option<u64>,
+    error: stator_client::Error,
+) -> Failure {
+    if let Some(moment_ms) = moment_ms
+        && error.code() == Some(ErrorCode::InvalidRestoreTime)
+        && let Ok(recovery) =
+            connection.client.describe_continuous_backups().table_name(table).send().await
+        && recovery.recovery_days.is_some()
+        && moment_ms < recovery.earliest_ms
+    {
+        let [moment, first] = [moment_ms, first_second(recovery.earliest_ms)].map(time);
+        return Failure::refused(format!(
+            "{table} cannot be restored to {moment}, because its recovery begins at {first}. \
+             Choose a moment from then on with --to"
+        ));
+    }
+    connection.clone().about(table).backup_failure(error)
 }
 
 fn parse_at(text: &str, now_ms: u64) -> Option<u64> {

@@ -101,3 +101,19 @@ pub(super) fn print_all(cluster: &DescribeClusterResponse, output: Output) -> Re
     rows.extend(rest);
     copies::print_first(&rows, output)
 }
+
+#[cfg(test)]
+mod tests {
+    use stator_server::advice::Level;
+
+    use super::*;
+
+    #[test]
+    fn each_list_of_findings_ends_after_its_first_rows() {
+        let many = |level: Level, count| (0..count).map(move |it| level.of(format!("{it}")));
+        let all = many(Level::Info, 1).chain(many(Level::Note, 21)).chain(many(Level::Warning, 23));
+        let lines = finding_lines(&Vec::from_iter(all));
+        let count = |start| lines.iter().filter(|it| it.starts_with(start)).count();
+        assert_eq!(["WARNING", "and 3 more", "NOTE", "and 2 more"].map(count), [20, 1, 20, 1]);
+    }
+}

@@ -27,13 +27,22 @@ pub(super) fn has(projection: &IndexProjection) -> String {
     }
 }
 
-/// Prints a table's description.
+/// Prints a table's description, with its recovery if that is known.
 pub(super) async fn show(
     connection: &Connection,
     table: &TableDescription,
+    recovery: Option<ContinuousBackupsAnswer>,
     output: Output,
 ) -> Result<(), Failure> {
-    print_fields(&with_vector_indexes(connection, table).await, &[], output)
+    let fields = with_vector_indexes(connection, table).await;
+    print_fields(&with_recovery(fields, recovery), &[], output)
+}
+
+fn with_recovery(mut fields: Value, recovery: Option<ContinuousBackupsAnswer>) -> Value {
+    if let Some(recovery) = recovery {
+        fields["recovery_days"] = recovery.recovery_days.into();
+    }
+    fields
 }
 
 async fn with_vector_indexes(connection: &Connection, table: &TableDescription) -> Value {
@@ -95,12 +104,10 @@ pub(super) async fn show_in_full(
     recovery: Option<ContinuousBackupsAnswer>,
     output: Output,
 ) -> Result<(), Failure> {
-    let mut fields = copies::with_numbers(with_vector_indexes(connection, table).await, copies);
+    let fields = copies::with_numbers(with_vector_indexes(connection, table).await, copies);
+    let mut fields = with_recovery(fields, recovery);
     if let Some(expiry) = expiry {
         fields["expires_by"] = expiry.attribute_name.into();
-    }
-    if let Some(recovery) = recovery {
-        fields["recovery_days"] = recovery.recovery_days.into();
     }
     let placement = connection.client.describe_placement().table_name(&table.table_name);
     let placement = placement.send().await.unwrap_or_default();

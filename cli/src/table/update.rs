@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use stator_client::api::StreamSwitch;
+use stator_client::api::{ContinuousBackupsAnswer, StreamSwitch};
 use stator_client::{GlobalIndex, IndexStatus, TableDescription, TableStatus};
 use stator_model::limits::RECOVERY_DAYS_MAX;
 use stator_model::schema::ReplicaStatus;
@@ -109,9 +109,10 @@ impl Update {
         if let Some(setting) = &self.consistent_index {
             consistent::set(&connection, &table, setting).await?;
         }
-        if let Some(PitrDays(days)) = self.recovery {
-            self.update_recovery(&connection, days).await?;
-        }
+        let recovery = match self.recovery {
+            Some(PitrDays(days)) => Some(self.update_recovery(&connection, days).await?),
+            None => None,
+        };
         if let Some(TableSetting(copies)) = self.copies {
             let set = connection.transport.set_table_copies(&self.table, copies).await;
             set.map_err(|error| connection.cluster_failure(error))?;
@@ -124,13 +125,13 @@ impl Update {
             }
         }
         if self.copies.is_none() && self.consistent_index.is_none() {
-            return show(&connection, &table, self.output).await;
+            return show(&connection, &table, recovery, self.output).await;
         }
         let copies = match self.wait && self.copies.is_some() {
             true => Some(wait_for_copies(&connection, table.table_id).await?),
             false => copies::read(&connection, table.table_id).await,
         };
-        show_in_full(&connection, &table, copies.as_ref(), None, None, self.output).await
+        show_in_full(&connection, &table, copies.as_ref(), None, recovery, self.output).await
     }
 
     async fn update_vector_index(&self, connection: &Connection) -> Result<(), Failure> {
@@ -152,7 +153,7 @@ impl Update {
         &self,
         connection: &Connection,
         days: Option<u32>,
-    ) -> Result<(), Failure> {
+    ) -> Result<ContinuousBackupsAnswer, Failure> {
         let mut request = connection.client.update_continuous_backups().table_name(&self.table);
         if let Some(days) = days {
             request = request.enabled(true).recovery_days(days);
@@ -166,7 +167,7 @@ impl Update {
             ));
         }
         note_shared_disk(recovery.shares_disk);
-        Ok(())
+        Ok(recovery)
     }
 
     /// Changes the settings that have no request of their own.

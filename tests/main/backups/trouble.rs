@@ -193,6 +193,18 @@ fn writes_continue_while_the_store_is_gone_and_reach_it_afterwards() {
 }
 
 #[test]
+fn the_refusal_of_an_early_moment_names_the_first_one() {
+    let dir = directory();
+    let (_node, database) = start(dir.path());
+    let enabled = database.run(&["table", "update", "music", "--recovery", "7", "--output=json"]);
+    assert!(enabled.ok().contains(r#""recovery_days":7"#));
+    let refused = database.run(&["restore", "music", "--to", "10 minutes ago"]).refused(1);
+    let first = refused.split("its recovery begins at ").nth(1).and_then(|it| it.split('.').next());
+    let restore = ["restore", "music", "--to", first.expect(&refused)];
+    assert!(database.run_until_ok(&restore).out.starts_with("restored music-restored: 1 item"));
+}
+
+#[test]
 fn changes_beyond_the_budget_leave_a_gap_and_later_moments_are_whole() {
     let dir = directory();
     let (node, database) = start(dir.path());
