@@ -220,7 +220,11 @@ impl Connection {
         }
         let tried_endpoints = || format!("{} (from {})", self.endpoints.join(", "), self.source);
         if error.reason() == Some(&Cause::TlsHandshake) {
-            let advice = "--certs-dir must have the ca.crt of this cluster, and a node's certificate must name its host.";
+            let advice = if self.endpoints.iter().all(|it| it.starts_with("http://")) {
+                "With --certs-dir or STATOR_CERTS_DIR, a command uses TLS even for http://. For a server without TLS, set neither."
+            } else {
+                "--certs-dir must have the ca.crt of this cluster, and a node's certificate must name its host."
+            };
             return Failure::unavailable(format!("{error}\n{advice}"));
         }
         if error.is_unrecognized_client() {

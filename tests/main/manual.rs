@@ -293,7 +293,11 @@ mod programs {
         let put = || client.put_item().table_name("music");
         put().item("artist", "Acme").item("song", "Home").item("year", 1971).send().await?;
         let away = Song { artist: "Acme".into(), song: "Away".into(), year: 1974 };
-        put().set_item(to_item(&away)?).condition_expression("attribute_not_exists(artist)").send().await?;
+        put().set_item(to_item(&away)?).send().await?;
+
+        let update = client.update_item().table_name("music").key("artist", "Acme").key("song", "Away");
+        let update = update.update_expression("SET plays = :n").expression_attribute_values(":n", 1);
+        update.condition_expression("attribute_exists(song)").send().await?;   // if false: is_conditional_check_failed()
 
         let get = client.get_item().table_name("music").key("artist", "Acme").key("song", "Home");
         println!("{:?}", get.send().await?.item);

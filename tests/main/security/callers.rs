@@ -106,6 +106,14 @@ async fn each_stranger_gets_its_error_on_each_protocol() {
     assert!(error.contains("requires TLS"), "{error}");
 }
 
+#[test]
+fn a_command_with_certificates_explains_why_it_refuses_a_plain_server() {
+    let (certs, node) = (certificates(), stator_test_support::process::Node::start());
+    let folder = certs.path().display().to_string();
+    let error = node.database.run(&["table", "list", "--certs-dir", &folder]).refused(3);
+    assert!(error.contains("STATOR_CERTS_DIR, a command uses TLS even for http://"), "{error}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_connections_lock_out_nobody() {
     let cluster = Secure::start(1, &[("STATOR_MAX_CONNECTIONS", "8")]);
