@@ -21,6 +21,9 @@ type Described = Result<DescribeClusterResponse, ModelError>;
 /// tonic's text for an HTTP response that is not gRPC. Its status has no other sign of that.
 const NOT_GRPC: &str = "grpc-status header missing";
 
+/// The end of the TLS client's text for a server that speaks plain TCP.
+const NOT_TLS: &str = "the server does not use TLS";
+
 /// How to reach the database.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Endpoints {
@@ -220,8 +223,8 @@ impl Connection {
         }
         let tried_endpoints = || format!("{} (from {})", self.endpoints.join(", "), self.source);
         if error.reason() == Some(&Cause::TlsHandshake) {
-            let advice = if self.endpoints.iter().all(|it| it.starts_with("http://")) {
-                "With --certs-dir or STATOR_CERTS_DIR, a command uses TLS even for http://. For a server without TLS, set neither."
+            let advice = if error.message().ends_with(NOT_TLS) {
+                "A command uses TLS with https://, --certs-dir or STATOR_CERTS_DIR. For a server without TLS, use none of them."
             } else {
                 "--certs-dir must have the ca.crt of this cluster, and a node's certificate must name its host."
             };

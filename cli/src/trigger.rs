@@ -195,7 +195,7 @@ impl Shown {
             Err(_) => answer,
         };
         if current.last_error.is_some() {
-            note("The last error stays until the next call.");
+            note("The last error stays until a call succeeds.");
         }
         show::print_one(&current, *output)
     }

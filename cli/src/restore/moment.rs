@@ -43,9 +43,13 @@ pub(super) async fn failure(
         && moment_ms < recovery.earliest_ms
     {
         let [moment, first] = [moment_ms, first_second(recovery.earliest_ms)].map(time);
+        let deleted = connection.client.list_backups().table_name(table).is_system(true);
+        let advice = match deleted.send().await {
+            Ok(deleted) if deleted.backups.is_empty() => "Choose a moment from then on with --to",
+            _ => "A deleted table of this name has its own moments: see `stator backup list`",
+        };
         return Failure::refused(format!(
-            "{table} cannot be restored to {moment}, because its recovery begins at {first}. \
-             Choose a moment from then on with --to"
+            "{table} cannot be restored to {moment}, because its recovery begins at {first}. {advice}"
         ));
     }
     connection.clone().about(table).backup_failure(error)

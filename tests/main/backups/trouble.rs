@@ -202,6 +202,15 @@ fn the_refusal_of_an_early_moment_names_the_first_one() {
     let first = refused.split("its recovery begins at ").nth(1).and_then(|it| it.split('.').next());
     let restore = ["restore", "music", "--to", first.expect(&refused)];
     assert!(database.run_until_ok(&restore).out.starts_with("restored music-restored: 1 item"));
+    assert!(refused.contains("Choose a moment from then on"), "{refused}");
+
+    database.run(&["table", "delete", "music", "--yes"]).ok();
+    database.run_until_ok(&["table", "create", "music", "--key", "id:N", "--wait"]);
+    database.run(&["table", "update", "music", "--recovery", "7"]).ok();
+    let refused =
+        database.run(&["restore", "music", "--to", "1 day ago", "--as", "old"]).refused(1);
+    assert!(refused.contains("A deleted table of this name has its own moments"), "{refused}");
+    assert!(database.run(&["backup", "list"]).ok().contains("music$DeletedTableBackup"));
 }
 
 #[test]

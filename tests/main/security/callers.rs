@@ -99,8 +99,11 @@ async fn each_stranger_gets_its_error_on_each_protocol() {
     assert!(health.starts_with("HTTP/1.1 200"), "{health}");
 
     // The client refuses a server of another authority, and does not fall back to plain TCP.
+    let other = other.path().display();
     let error =
-        cluster.run(&format!("table list --certs-dir {}", other.path().display())).refused(3);
+        cluster.run(&format!("table list --certs-dir {other} --endpoints http://{address}"));
+    let error = error.refused(3);
+    assert!(error.contains("--certs-dir must have the ca.crt of this cluster"), "{error}");
     assert!(error.contains("the server's certificate is from an unknown authority"), "{error}");
     let error = cluster.run(&format!("table list --endpoints {address}")).refused(1);
     assert!(error.contains("requires TLS"), "{error}");
@@ -111,7 +114,7 @@ fn a_command_with_certificates_explains_why_it_refuses_a_plain_server() {
     let (certs, node) = (certificates(), stator_test_support::process::Node::start());
     let folder = certs.path().display().to_string();
     let error = node.database.run(&["table", "list", "--certs-dir", &folder]).refused(3);
-    assert!(error.contains("STATOR_CERTS_DIR, a command uses TLS even for http://"), "{error}");
+    assert!(error.contains("STATOR_CERTS_DIR. For a server without TLS"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
