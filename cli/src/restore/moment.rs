@@ -44,9 +44,10 @@ pub(super) async fn failure(
     {
         let [moment, first] = [moment_ms, first_second(recovery.earliest_ms)].map(time);
         let deleted = connection.client.list_backups().table_name(table).is_system(true);
-        let advice = match deleted.send().await {
-            Ok(deleted) if deleted.backups.is_empty() => "Choose a moment from then on with --to",
-            _ => "A deleted table of this name has its own moments: see `stator backup list`",
+        let advice = if deleted.send().await.is_ok_and(|it| !it.backups.is_empty()) {
+            "A deleted table of this name has its own moments: see `stator backup list`"
+        } else {
+            "Choose a moment from then on with --to"
         };
         return Failure::refused(format!(
             "{table} cannot be restored to {moment}, because its recovery begins at {first}. {advice}"
