@@ -69,11 +69,13 @@ pub enum ErrorKind {
     UnrecognizedClient,
     /// The caller's policy does not allow the request.
     AccessDenied,
+    /// An earlier attempt of the call was or may have been applied, and its answer is not known.
+    AnswerLost,
     // Add new kinds at the end: programs can cast the variants to numbers, which must not change.
 }
 
 impl ErrorKind {
-    /// Returns the exception's name. Most names are DynamoDB's; four are Stator's own.
+    /// Returns the exception's name. Most names are DynamoDB's; five are Stator's own.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -99,6 +101,7 @@ impl ErrorKind {
             Self::InternalServerError => "InternalServerError",
             Self::UnrecognizedClient => "UnrecognizedClientException",
             Self::AccessDenied => "AccessDeniedException",
+            Self::AnswerLost => "AnswerLostException",
         }
     }
 }
@@ -184,7 +187,7 @@ impl Error {
     #[must_use]
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         let applied = match kind {
-            ErrorKind::Uncertain => Applied::Unknown,
+            ErrorKind::Uncertain | ErrorKind::AnswerLost => Applied::Unknown,
             _ => Applied::No,
         };
         let retry = match kind {

@@ -29,6 +29,8 @@ pub mod api;
 pub mod arrivals;
 #[doc(hidden)]
 pub mod backoff;
+#[doc(hidden)]
+pub mod call;
 pub mod capacity;
 pub mod codec;
 pub mod error;

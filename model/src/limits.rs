@@ -63,6 +63,12 @@ pub const TRANSACTION_ACTIONS_MAX: usize = 100;
 pub const TRANSACTION_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How long the token of a transaction makes a retry safe, in milliseconds: 10 minutes.
 pub const TRANSACTION_TOKEN_MS: u64 = 10 * 60 * 1000;
+/// The maximum length of the id of a call, in bytes. A longer id is ignored.
+pub const CALL_ID_BYTES_MAX: usize = 128;
+/// The maximum size of the returned attributes that are kept for a retry, in bytes.
+pub const KEPT_ANSWER_BYTES_MAX: usize = 1024;
+/// The maximum number of recent writes whose calls a partition remembers.
+pub const REMEMBERED_WRITES_MAX: usize = 50_000_000;
 /// The maximum number of table names in a page of ListTables.
 pub const LIST_TABLES_MAX: usize = 100;
 /// The maximum length of an encoded item, in bytes. If a stream records both the old and the new

@@ -14,7 +14,7 @@ use stator_model::error::{
 
 use crate::v1::{self, ErrorDetail, RouteHint};
 
-const KINDS: [ErrorKind; 22] = [
+const KINDS: [ErrorKind; 23] = [
     ErrorKind::Validation,
     ErrorKind::ConditionalCheckFailed,
     ErrorKind::DuplicateItem,
@@ -37,6 +37,7 @@ const KINDS: [ErrorKind; 22] = [
     ErrorKind::IdempotentParameterMismatch,
     ErrorKind::UnrecognizedClient,
     ErrorKind::AccessDenied,
+    ErrorKind::AnswerLost,
 ];
 
 macro_rules! cancellation_codes {

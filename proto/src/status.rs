@@ -16,7 +16,7 @@
 //! | `UNAUTHENTICATED` | UnrecognizedClient |
 //! | `PERMISSION_DENIED` | AccessDenied |
 //! | `INTERNAL` | InternalServerError |
-//! | `UNKNOWN` | Uncertain, and **every** error of a request that may have been applied |
+//! | `UNKNOWN` | Uncertain, AnswerLost, and **every** error of a request that may have been applied |
 //!
 //! If the outcome of a request is unknown, its error never has a code that a proxy or client
 //! library would retry by itself. A status also contains an [`ErrorDetail`](v1::ErrorDetail), from

@@ -78,6 +78,7 @@ pub(crate) fn replace_host(
         host,
         compared,
         deferred: Default::default(),
+        calls: Default::default(),
         feeds: Default::default(),
         locks: Arc::default(),
     };

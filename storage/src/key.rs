@@ -19,8 +19,9 @@
 //! | `15` [`EngineKey::Collection`] | table id, 4 bytes · hash, 8 bytes · partition key | the total size of the items with that partition key, see [`collection`](crate::partition::collection) | in tables with local indexes: as long as there is such an item |
 //! | `16` [`EngineKey::Lock`] | as for the item | the transaction that holds the item, and the new image (R39) | from the prepare until the transaction is finished |
 //! | `17` [`EngineKey::Commit`] | table id, 4 bytes · hash, 8 bytes · term, 8 bytes · serial, 8 bytes | the commit time of an attempt, and where it has locks (R48) | until these locks are gone |
-//! | `18` [`EngineKey::Token`] | table id, 4 bytes · hash, 8 bytes · the client's token | the hash of the request, and when it committed (R53) | at least ten minutes |
-//! | `19`..`1f` | | reserved for other data about items | |
+//! | `18` [`EngineKey::Token`] | table id, 4 bytes · hash, 8 bytes · the client's token | the hash of the request, and when it committed (R53). After a byte `ff` instead of a token: the fence of a retry (R93) | at least ten minutes |
+//! | `19` [`EngineKey::Calls`] | table id, 4 bytes · the partition's first hash, 8 bytes · index of the entry, 8 bytes | the calls whose writes the entry has, see [`calls`](crate::partition::calls) (R92) | at least ten minutes |
+//! | `1a`..`1f` | | reserved for other data about items | |
 //! | `20`..`fe` | | free | |
 //! | `ff` | | used by an engine itself, never written by a node: see [`ENGINE_TAG`] | |
 //!
@@ -74,6 +75,7 @@ const COLLECTION: u8 = 0x15;
 const LOCK: u8 = 0x16;
 const COMMIT: u8 = 0x17;
 const TOKEN: u8 = 0x18;
+const CALLS: u8 = 0x19;
 
 /// The bytes before the primary key in an item's key: tag, table id and hash.
 pub const ITEM_PREFIX_BYTES: usize = 1 + 4 + 8;
@@ -217,6 +219,15 @@ pub enum EngineKey {
         /// The client's token.
         text: Bytes,
     },
+    /// The calls whose writes an entry has.
+    Calls {
+        /// The table's id.
+        table_id: u32,
+        /// The first hash of the partition that searches the record.
+        hash: u64,
+        /// The index of the Raft entry.
+        index: u64,
+    },
 }
 
 impl EngineKey {
@@ -241,6 +252,7 @@ impl EngineKey {
             Self::Lock { .. } => LOCK,
             Self::Commit { .. } => COMMIT,
             Self::Token { .. } => TOKEN,
+            Self::Calls { .. } => CALLS,
         }
     }
 
@@ -289,6 +301,9 @@ impl EngineKey {
             Self::Commit { table_id, hash, term, serial } => {
                 let id = u128::from(*term) << 64 | u128::from(*serial);
                 encode_hashed(COMMIT, *table_id, *hash, &id.to_be_bytes())
+            }
+            Self::Calls { table_id, hash, index } => {
+                encode_hashed(CALLS, *table_id, *hash, &index.to_be_bytes())
             }
             Self::Change { group, index, ordinal } => {
                 let mut out = BytesMut::with_capacity(CHANGE_KEY_BYTES);
@@ -374,7 +389,7 @@ impl EngineKey {
                     key: bytes.slice_ref(key),
                 })
             }
-            ITEM | TOMBSTONE | COLLECTION | LOCK | COMMIT | TOKEN => {
+            ITEM | TOMBSTONE | COLLECTION | LOCK | COMMIT | TOKEN | CALLS => {
                 let (table_id, rest) = rest.split_first_chunk()?;
                 let (hash, _) = rest.split_first_chunk()?;
                 let (table_id, hash) = (u32::from_be_bytes(*table_id), u64::from_be_bytes(*hash));
@@ -385,6 +400,10 @@ impl EngineKey {
                     COLLECTION => Self::Collection { table_id, hash, key },
                     LOCK => Self::Lock { table_id, hash, key },
                     TOKEN => Self::Token { table_id, hash, text: key },
+                    CALLS => {
+                        let index = u64::from_be_bytes(key[..].try_into().ok()?);
+                        Self::Calls { table_id, hash, index }
+                    }
                     _ => {
                         let (term, serial) = key.split_first_chunk()?;
                         let serial = u64::from_be_bytes(serial.try_into().ok()?);

@@ -31,6 +31,12 @@ macro_rules! mutations {
 mutations! {
     /// R1: proposals of a deposed leader are forwarded, accepted and applied.
     NoAuthority,
+    /// R92: an entry does not record the calls of its writes.
+    CallNotRecorded,
+    /// R92: the upper child of a split gets no records of calls.
+    CallsNotCopied,
+    /// R93: an attempt writes although a later one has set its fence.
+    FenceIgnored,
     /// R2: a follower breaks its promise not to vote or campaign during the leader's lease.
     NoPromise,
     /// R3: a leader keeps its lease during a leadership transfer.

@@ -115,6 +115,8 @@ codes! {
     InvalidRestoreTime,
     /// The caller has sent more requests per second than it may: try again later.
     RateExceeded,
+    /// An earlier attempt of the call was applied, and this one has changed nothing.
+    AlreadyApplied,
 }
 
 impl ErrorCode {

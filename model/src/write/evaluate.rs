@@ -62,6 +62,21 @@ impl PreparedWrite {
         }
     }
 
+    /// The attributes that the write returns if it leaves `image`, as far as they depend on that alone.
+    ///
+    /// # Errors
+    /// `InternalServerError` if `image` is malformed.
+    #[doc(hidden)]
+    pub fn returned_of_new(&self, image: &EncodedItem) -> Result<Option<EncodedItem>> {
+        match (self.return_values, &self.action) {
+            (ReturnValues::AllNew, _) => Ok(Some(image.clone())),
+            (ReturnValues::UpdatedNew, Action::Update(Some(update))) => {
+                update.touched_stored(image)
+            }
+            _ => Ok(None),
+        }
+    }
+
     fn put(&self, old: Option<&EncodedItem>, image: &EncodedItem) -> Decision {
         let attributes = self.returned_old_item(old);
         if old == Some(image) {

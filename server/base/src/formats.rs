@@ -39,3 +39,5 @@ pub const WITH_DELETED_SOURCES: u32 = 9;
 pub const WITH_REMNANTS: u32 = 9;
 /// The format from which the catalog stores the cluster's account and region.
 pub const WITH_STORED_SCOPE: u32 = 9;
+/// The format from which partitions and records remember the calls that wrote them (R92).
+pub const WITH_CALL_IDS: u32 = 9;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use stator_consensus::NodeId;
 use stator_model::api::{Access, Memory};
+use stator_model::call::CallAttempt;
 use stator_model::{Answer, Error, Request, Result};
 use stator_server_base::clock::Clock;
 use stator_server_base::config::NodeConfig;
@@ -16,6 +17,7 @@ use stator_server_control::parts::NodeParts;
 use stator_server_data::context::{CallContext, Caller, REQUEST_TIME_MAX};
 #[cfg(feature = "server")]
 use stator_server_data::local_faults::Faults;
+use stator_server_data::serve::retries::NamedAttempt;
 use stator_server_data::throttling::Permit;
 
 use crate::action::Action;
@@ -258,6 +260,20 @@ impl Entry {
         #[cfg(feature = "server")]
         let cx = Passage::prepare(&self.node, cx);
         cx
+    }
+
+    /// Returns the value for [`CallContext::call`] of a client's write. `None` if the id is
+    /// malformed, or the cluster remembers no calls.
+    ///
+    /// # Errors
+    /// The node is still starting.
+    #[inline]
+    pub fn identify<'a>(
+        &'a self,
+        attempt: NamedAttempt<'a>,
+        cx: &'a CallContext,
+    ) -> impl Future<Output = Result<Option<CallAttempt>>> {
+        self.node.service.identify(attempt, cx)
     }
 
     /// Like [`Entry::context`], for an operation that has its own limit of time.

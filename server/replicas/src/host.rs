@@ -34,6 +34,7 @@ use stator_consensus::{
 use stator_storage::Error;
 use stator_storage::log::{Log, LogEntry, LogQueue, Record};
 use stator_storage::machine::GroupId;
+use stator_storage::partition::calls::CallStep;
 use stator_storage::partition::transactions::{Action, Step};
 use stator_storage::partition::{PartitionEvaluator, PartitionOutcome, PartitionRequest};
 use tokio::sync::oneshot;
@@ -237,7 +238,11 @@ impl Component for HostLoop {
     fn is_quick(&self, events: &[HostEvent]) -> bool {
         let bytes = |event: &HostEvent| match event {
             Event::Message(message) => Some(message.payload.len()),
-            Event::Submit { request: PartitionRequest::Configure(_), .. } => Some(0),
+            Event::Submit {
+                request:
+                    PartitionRequest::Configure(_) | PartitionRequest::Calls(CallStep::Fence(..)),
+                ..
+            } => Some(0),
             Event::Submit { request: PartitionRequest::Merge(merge), .. } => {
                 let item = merge.versions.first().and_then(|version| version.item.as_ref());
                 let bytes = MERGE_BYTES + item.map_or(0, |item| item.as_bytes().len());

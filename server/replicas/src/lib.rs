@@ -28,6 +28,7 @@
 //!   with a damaged engine file.
 //! - [`reads`]: checks leases around a read.
 //! - [`transactions`]: coordinates transactions, and makes requests wait for locks.
+//! - [`calls`]: recognizes the retries of writes.
 //! - [`snapshots`]: sends, receives and installs snapshots. [`bulk`]: gives such work a low
 //!   priority.
 //! - [`feeds`]: fills global indexes and other regions. [`upkeep`]: deletes expired items, old
@@ -62,6 +63,7 @@ pub mod applier;
 pub mod archive;
 pub mod between_writes;
 pub mod bulk;
+pub mod calls;
 pub mod catalog_changes;
 pub mod clock;
 pub mod comparison;

@@ -44,6 +44,8 @@ pub struct Replica {
     pub locks: Arc<LockTable>,
     /// The finishes of transactions that wait for another write.
     pub deferred: crate::deferred::Deferred,
+    /// The recent calls, while the replica leads.
+    pub calls: crate::calls::IndexedCalls,
 }
 
 impl Replica {

@@ -202,7 +202,12 @@ impl SplitTask {
     }
 
     async fn last_step(&self, step: SplitStep) -> SplitAnswer {
-        answer_of(self.step(step).await)
+        loop {
+            match self.step(step).await {
+                Some(SplitOutcome::Again) => {}
+                end => return answer_of(end),
+            }
+        }
     }
 
     fn wake_requests(&self) {

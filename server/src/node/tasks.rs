@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use stator_replicas::calls::Calls;
 use stator_replicas::runtime::until;
 use stator_replicas::snapshots::outgoing::{self, Order};
 use stator_replicas::supervisor::Supervisor;
@@ -170,6 +171,9 @@ fn supervisor(node: &NodeParts) -> Supervisor {
         service.triggers.clone().add_to(supervisor, upkeep.clone(), service.clone(), transport)
     };
     let supervisor = status.archives.clone().add_to(supervisor, upkeep);
+    let calls = Calls { transactions: transactions.clone(), engine: resources.engine.clone() };
+    let gate = service.clone();
+    let supervisor = calls.add_to(supervisor, resources.clone(), move || gate.remembers_calls());
     let faults = service.faults.clone();
     let wrapper = Box::new(move |kind, task| faults.stoppable(kind, task));
     transactions.add_to(supervisor, resources.clone()).with_wrapper(wrapper)

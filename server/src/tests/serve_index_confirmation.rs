@@ -249,6 +249,7 @@ async fn only_a_confirmed_leader_of_the_same_index_answers() {
         host,
         compared: Default::default(),
         deferred: Default::default(),
+        calls: Default::default(),
         feeds: Default::default(),
         locks: leader.locks.clone(),
     };

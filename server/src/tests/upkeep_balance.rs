@@ -65,6 +65,7 @@ async fn leader_of(homes: &[u64]) -> (Node, Inbox<HostEvent>) {
             host: host.clone(),
             compared: stator_replicas::comparison::Compared::default(),
             deferred: Default::default(),
+            calls: Default::default(),
             feeds: Default::default(),
             locks: Arc::default(),
         }));

@@ -5,7 +5,7 @@ use stator_model::key::{Key, KeyRange};
 use stator_model::limits::LOCAL_INDEXES_MAX;
 
 use super::{
-    CHANGE, CHANGE_LOG, COLLECTION, COMMIT, EXPIRY, LINEAGE, LOCK, SETTINGS, SOURCE, TOKEN,
+    CALLS, CHANGE, CHANGE_LOG, COLLECTION, COMMIT, EXPIRY, LINEAGE, LOCK, SETTINGS, SOURCE, TOKEN,
     TRANSACTIONS, encode_group, encode_item, item_prefix, local_index_key, tombstone_key, with_tag,
 };
 use crate::machine::GroupId;
@@ -75,6 +75,7 @@ pub fn partition_ranges(group: GroupId, table_id: u32, first: u64, last: u64) ->
         locks: of_hashes(LOCK),
         commits: of_hashes(COMMIT),
         tokens: of_hashes(TOKEN),
+        calls: of_hashes(CALLS),
     }
 }
 
@@ -107,6 +108,8 @@ pub struct PartitionRanges {
     pub commits: KeyRange,
     /// The tokens of transactions.
     pub tokens: KeyRange,
+    /// The records of recent calls.
+    pub calls: KeyRange,
 }
 
 impl PartitionRanges {
@@ -116,7 +119,7 @@ impl PartitionRanges {
         let Self { settings, change_log, sources, transactions, items, changes, expiry, .. } = self;
         let first = [settings, change_log, sources, transactions, lineage, items, changes, expiry];
         let last = [self.tombstones, self.collections, self.locks, self.commits, self.tokens];
-        let all = first.into_iter().chain(self.local_indexes).chain(last);
+        let all = first.into_iter().chain(self.local_indexes).chain(last).chain([self.calls]);
         all.filter(|range| range.end.as_ref() != Some(&range.start)).collect()
     }
 
@@ -124,7 +127,7 @@ impl PartitionRanges {
     /// them.
     pub fn of_hashes<C: FromIterator<KeyRange>>(self) -> C {
         let last = [self.tombstones, self.collections, self.locks, self.commits, self.tokens];
-        [self.items].into_iter().chain(self.local_indexes).chain(last).collect()
+        [self.items].into_iter().chain(self.local_indexes).chain(last).chain([self.calls]).collect()
     }
 }
 

@@ -32,6 +32,8 @@ fn any_key() -> impl Strategy<Value = EngineKey> {
         (group, hash.clone(), "[a-c]{0,3}").prop_map(|(group, source, region)| {
             EngineKey::Source { group, source, region: Region::new(&region).unwrap() }
         }),
+        (table.clone(), hash.clone(), hash.clone())
+            .prop_map(|(table_id, hash, index)| EngineKey::Calls { table_id, hash, index }),
         (table, hash, key).prop_map(|(table_id, hash, key)| EngineKey::Item {
             table_id,
             hash,

@@ -27,6 +27,7 @@
 //! - `feeds/`: a [`feed`] sends items to other [`regions`] and to global indexes. The receiver
 //!   stores the progress of each [`source`]. A [`tombstone`] records a deletion.
 //! - [`transactions`] has the locks of items, and the records that decide what becomes of them.
+//! - [`calls`] records which calls of clients were applied, so that no retry is applied again.
 //! - `snapshots/`: [`snapshot`] and [`install`] copy a whole partition to another replica.
 //! - [`read`] serves reads, and [`mod@checksum`] compares replicas.
 //! - `cursor` decodes records, and `stored_value` validates the value of any key of a partition.
@@ -41,6 +42,7 @@
 //! - Nothing here has a clock of its own, uses random numbers or starts a thread. Only the engine can
 //!   block.
 
+pub mod calls;
 mod changes;
 pub mod checksum;
 mod cursor;

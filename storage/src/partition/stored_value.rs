@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use stator_model::EncodedItem;
 
+use super::calls::CallRecord;
 use super::change::ItemChange;
 use super::change_log::ChangeLog;
 use super::collection;
@@ -37,6 +38,7 @@ pub(super) fn open(key: &Bytes, value: &Bytes) -> Result<Option<(EncodedItem, Op
         EngineKey::Lock { .. } => drop(Lock::open(key, value)?),
         EngineKey::Commit { .. } => drop(CommitRecord::open(key, value)?),
         EngineKey::Token { .. } => drop(TokenRecord::open(key, value)?),
+        EngineKey::Calls { .. } => drop(CallRecord::open(key, value)?),
         EngineKey::Change { .. } => drop(ItemChange::decode(key, value)?),
         EngineKey::Expiry { .. } | EngineKey::LocalIndex { .. } if value.is_empty() => {}
         EngineKey::Expiry { .. } | EngineKey::LocalIndex { .. } => {

@@ -305,12 +305,14 @@ impl Leader {
     /// Takes the remaining steps of a run, and applies the entry.
     pub(super) fn finish_split(&mut self, run: u64) -> SplitAnswer {
         self.freeze(run);
-        let SplitOutcome::End(answer) = self.split_step(SplitStep::Propose(run)) else {
-            panic!("no end")
-        };
-        self.propose();
-        self.apply_all();
-        answer
+        loop {
+            let outcome = self.split_step(SplitStep::Propose(run));
+            self.propose();
+            self.apply_all();
+            if let SplitOutcome::End(answer) = outcome {
+                return answer;
+            }
+        }
     }
 
     pub(super) fn split(&mut self) -> SplitAnswer {

@@ -118,6 +118,7 @@ pub struct Metrics {
     refused_messages: Counter,
     read_index: Counter,
     uncertain: Counter,
+    recognized_retries: Counter,
     catalog_listings: Counter,
     unfinished_table_changes: Counter,
     reads_without_leader: Counter,
@@ -226,6 +227,10 @@ impl Metrics {
             refused_messages: t.counter("raft_refused_messages", "Messages of peers refused"),
             read_index: t.counter("raft_read_index", "Reads confirmed by a majority"),
             uncertain: t.counter("raft_uncertain", "Proposals whose result is unknown"),
+            recognized_retries: t.counter(
+                "recognized_retries",
+                "Retries that were not applied, because an earlier attempt of their call was",
+            ),
             catalog_listings: t.counter(
                 "catalog_listings",
                 "Times this node read all table records instead of the changed ones",

@@ -218,6 +218,11 @@ impl Metrics {
         self.uncertain.inc();
     }
 
+    /// Counts a retry that has found an earlier attempt of its call applied.
+    pub fn recognized_retry(&self) {
+        self.recognized_retries.inc();
+    }
+
     /// Counts a snapshot that has reached this step.
     pub fn snapshot(&self, step: SnapshotStep) {
         // The counters are indexed by step.

@@ -155,7 +155,7 @@ impl Outcome {
             ErrorKind::ProvisionedThroughputExceeded | ErrorKind::Throttling => Self::Throttled,
             ErrorKind::Unavailable => Self::Unavailable,
             ErrorKind::DeadlineExceeded => Self::DeadlineExceeded,
-            ErrorKind::Uncertain => Self::Uncertain,
+            ErrorKind::Uncertain | ErrorKind::AnswerLost => Self::Uncertain,
             ErrorKind::Validation
             | ErrorKind::DuplicateItem
             | ErrorKind::TransactionConflict

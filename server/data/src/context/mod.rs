@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use stator_consensus::{GroupId, NodeId};
+use stator_model::call::CallAttempt;
 use stator_model::limits::PAGE_BYTES_MAX;
 use stator_server_base::traces::Trace;
 
@@ -33,6 +34,8 @@ pub struct CallContext {
     pub caller: Caller,
     /// The client's id for the request, or a generated one, for logs.
     pub request_id: Arc<str>,
+    /// Set if the request writes, and its call has an id.
+    pub call: Option<CallAttempt>,
     /// When the request, or this attempt at it, began, by the node's monotonic clock, in
     /// nanoseconds.
     pub arrived_ns: u64,
@@ -94,6 +97,7 @@ impl CallContext {
             request_id,
             arrived_ns,
             deadline_ns,
+            call: None,
             target: None,
             of_catalog: false,
             caller_retries: false,

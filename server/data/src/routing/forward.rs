@@ -162,6 +162,7 @@ impl Router {
             trace_parent: span.as_ref().map(|span| span.as_parent()).unwrap_or_default(),
             needs_leader: leader_time.is_some(),
             allows_stale: cx.allows_stale,
+            call: cx.call.map(|call| call.encode().to_vec().into()).unwrap_or_default(),
         };
         let sent = self.send_to_leader(peers, to, message, left);
         let answer = match effect {

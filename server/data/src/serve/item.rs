@@ -68,9 +68,9 @@ impl Service {
             Ok(located)
         };
         let serve = move |replica: Arc<Replica>, write| async move {
-            let write = cx.metered(PartitionRequest::Write(write));
-            let outcome = self.write_here(&replica, write, cx).await;
-            outcome.and_then(|outcome| match cx.read_meter(request.table_name(), outcome) {
+            let write = PartitionRequest::Write(write);
+            let outcome = self.write_items_here(&replica, request.table_name(), write, cx).await;
+            outcome.and_then(|outcome| match outcome {
                 PartitionOutcome::Write(outcome) => {
                     write_outcome(outcome).then(|answer| Ok(R::answered(answer)))
                 }

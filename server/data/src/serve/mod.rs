@@ -31,6 +31,7 @@ mod parts;
 mod recent_writes;
 pub mod records;
 mod remote_clocks;
+pub mod retries;
 mod search;
 mod settings;
 mod stages;

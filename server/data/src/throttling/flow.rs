@@ -164,7 +164,7 @@ fn kind_and_bytes(request: &PartitionRequest) -> Option<(FlowKind, usize)> {
         Action::Update(_) => UPDATE_BYTES,
         Action::Delete => item_bytes(None),
     };
-    match request {
+    match request.inner() {
         PartitionRequest::Write(write) => {
             let bytes = write_bytes(write);
             Some((FlowKind::of_size(bytes), bytes))
@@ -177,7 +177,6 @@ fn kind_and_bytes(request: &PartitionRequest) -> Option<(FlowKind, usize)> {
             let bytes = merge.versions.iter().map(|version| item_bytes(version.item.as_ref()));
             Some((FlowKind::Feeds, bytes.sum()))
         }
-        PartitionRequest::Metered(request) => kind_and_bytes(request),
         _ => None,
     }
 }

@@ -63,6 +63,7 @@ impl Fixture {
                 host: host.clone(),
                 compared: Compared::default(),
                 deferred: Default::default(),
+                calls: Default::default(),
                 feeds: Default::default(),
                 locks: Arc::default(),
             }));

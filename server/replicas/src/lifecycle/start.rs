@@ -111,6 +111,7 @@ impl Lifecycle {
             host: self.host.clone(),
             compared: Compared::default(),
             deferred: Default::default(),
+            calls: Default::default(),
             feeds: Default::default(),
             locks: evaluator.lock_table(),
         }));

@@ -413,6 +413,7 @@ async fn a_replica_whose_data_is_older_than_its_log_is_not_a_complete_copy() {
         host: running.host.clone(),
         compared: crate::comparison::Compared::default(),
         deferred: Default::default(),
+        calls: Default::default(),
         feeds: Default::default(),
         locks: Arc::default(),
     };

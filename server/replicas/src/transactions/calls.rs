@@ -151,7 +151,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    pub(super) fn unexpected() -> Self {
+    pub(crate) fn unexpected() -> Self {
         Self::Error(Error::uncertain("the answer belongs to another step of a transaction"))
     }
 

@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Transactions {
     /// Submits a request until no split holds it.
-    pub(super) async fn submit(
+    pub(crate) async fn submit(
         &self,
         replica: &Replica,
         request: PartitionRequest,

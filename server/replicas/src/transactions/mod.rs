@@ -166,7 +166,7 @@ impl Transactions {
     }
 
     /// The time after `duration`, by the node's monotonic clock.
-    fn after(&self, duration: Duration) -> u64 {
+    pub(crate) fn after(&self, duration: Duration) -> u64 {
         self.now_ns().saturating_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX))
     }
 

@@ -128,6 +128,7 @@ impl PartitionSpec {
                 | EngineKey::Collection { table_id, hash, .. }
                 | EngineKey::Lock { table_id, hash, .. }
                 | EngineKey::Commit { table_id, hash, .. }
+                | EngineKey::Calls { table_id, hash, .. }
                 | EngineKey::Token { table_id, hash, .. },
             ) => table_id == self.table_id && self.owns(hash),
             Ok(key) => key.group() == Some(self.group),

@@ -5,7 +5,8 @@
 //!          · intent 1 (1 check, 2 put, 3 delete) · [item] · crc32
 //! commit   format 1 · commit time 8 · places to the end · crc32
 //! token    format 1 · fingerprint 16 · wall clock 8 · [read units 1 for each action] · crc32
-//! summary  format 1 · commit time 8 · closed 1 · [token bound 8, unless it is unknown] · crc32
+//! summary  format 1 · commit time 8 · closed 1 · [token bound 8, unless it is unknown and last]
+//!          · [losses 8 · end of the gap in the calls 8] · crc32
 //! place    table id 4 · hash 8 · length 2 · table name
 //! ```
 
@@ -20,6 +21,7 @@ use crate::engine::{Direction, KeyRange, Reader};
 use crate::error::{Error, Result};
 use crate::key::EngineKey;
 use crate::machine::GroupId;
+use crate::partition::calls::{CallGap, CallRecord};
 use crate::partition::cursor::{self, Cursor, KeyedRecord};
 
 /// The format that is written, and the newest one that can be read.
@@ -127,6 +129,8 @@ pub struct Summary {
     pub tokens_until_ms: u64,
     /// Whether the table is being deleted, so that the partition commits nothing more (R54).
     pub is_closed: bool,
+    /// Which calls the partition has forgotten too early (R94).
+    pub call_gap: CallGap,
 }
 
 /// A value with a format and a checksum.
@@ -333,8 +337,13 @@ impl Record for Summary {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u64(self.commit_time);
         out.put_u8(self.is_closed.into());
-        if self.tokens_until_ms < u64::MAX {
+        let has_gap = self.call_gap != CallGap::default();
+        if self.tokens_until_ms < u64::MAX || has_gap {
             out.put_u64(self.tokens_until_ms);
+        }
+        if has_gap {
+            out.put_u64(self.call_gap.losses);
+            out.put_u64(self.call_gap.until_ms);
         }
     }
 
@@ -343,9 +352,14 @@ impl Record for Summary {
         let (commit_time, closed) = (cursor.u64()?, cursor.u8()?);
         let tokens_until_ms = match cursor.is_empty() {
             true => u64::MAX,
-            false => cursor.u64().filter(|bound| *bound < u64::MAX)?,
+            false => cursor.u64().filter(|bound| *bound < u64::MAX || !cursor.is_empty())?,
         };
-        let summary = Self { commit_time, tokens_until_ms, is_closed: closed == 1 };
+        let call_gap = match cursor.is_empty() {
+            true => CallGap::default(),
+            false => Some(CallGap { losses: cursor.u64()?, until_ms: cursor.u64()? })
+                .filter(|gap| *gap != CallGap::default())?,
+        };
+        let summary = Self { commit_time, tokens_until_ms, is_closed: closed == 1, call_gap };
         (closed <= 1 && cursor.is_empty()).then_some(summary)
     }
 }
@@ -368,4 +382,5 @@ pub fn fuzz_decode(data: &[u8]) -> usize {
         + fits::<CommitRecord>(data)
         + fits::<StoredToken>(data)
         + fits::<Summary>(data)
+        + fits::<CallRecord>(data)
 }

@@ -334,7 +334,7 @@ proptest! {
         let all = survives(&CommitRecord { time, places: vec![owner.home(); places] })
             && survives(&Lock { owner, prepared: time, intent })
             && survives(&StoredToken { record: TokenRecord { fingerprint: hash.into(), wall_ms }, read_units: vec![3; places].into() })
-            && survives(&Summary { commit_time: time, tokens_until_ms: term, is_closed: places == 0 });
+            && survives(&Summary { commit_time: time, tokens_until_ms: term, is_closed: places == 0, call_gap: calls::CallGap { losses: places as u64, until_ms: 0 } });
         prop_assert!(all);
     }
 

@@ -32,6 +32,9 @@
 //! A request that meets a locked item is handed back unevaluated, so that it waits outside the host
 //! (R51). See [`transactions`](crate::partition::transactions).
 //!
+//! # Calls
+//! The entry records each write that has the id of a call, see [`calls`](crate::partition::calls).
+//!
 //! # Invariants
 //! - A request that changes nothing writes nothing, not even a stamp. There are three exceptions: a
 //!   request for checksums creates an entry, an item may be removed from the expiry queue, and in
@@ -42,6 +45,7 @@
 
 mod actions;
 mod archive;
+mod calls;
 mod collections;
 mod count;
 mod item_changes;
@@ -66,6 +70,7 @@ use stator_model::limits::{ITEM_BYTES_MAX, LOGGED_WRITE_BYTES_MAX};
 use super::entry::{self, EntryHeader};
 use super::known::{Era, KnownItems};
 use super::overlay::{Image, Overlay};
+use crate::partition::calls::CallTicket;
 use crate::partition::change_log::{self, ChangeLog};
 use crate::partition::lineage::Lineage;
 use crate::partition::record::{AppliedRecord, Counters};
@@ -76,6 +81,7 @@ use crate::partition::transactions::records::{Record as _, Summary};
 use crate::partition::transactions::{LockTable, SplitPhase};
 pub use actions::too_much_read;
 pub use archive::{ArchiveStep, Closed};
+pub use calls::overtaken;
 use item_changes::{InFlightEntry, PartitionState};
 use locks::Ledger;
 pub use merge::{Merge, Merged, Version};
@@ -122,6 +128,8 @@ pub struct PartitionEvaluator {
     image_budget_max: usize,
     /// The capacity that the current request has consumed, if it is metered.
     usage: Option<Usage>,
+    /// The attempt that the current request belongs to, if its call has an id.
+    call: Option<CallTicket>,
     /// Without it, commit times follow the wall clock of the draft.
     agreed_ms: Option<AgreedClock>,
     /// How much of the draft's wall time does not count for expiry yet.
@@ -157,6 +165,7 @@ impl PartitionEvaluator {
             image_budget: 0,
             image_budget_max: IMAGE_BUDGET_BYTES,
             usage: None,
+            call: None,
             agreed_ms: None,
             unconfirmed_ms: Box::new(|| 0),
             stores_sizes: false,
@@ -289,14 +298,14 @@ impl Evaluator for PartitionEvaluator {
         self.image_budget = self.image_budget_max;
         let evaluated = match request {
             PartitionRequest::Write(write) => {
-                let (outcome, rests_on) = self.write(&write, draft)?;
+                let (outcome, rests_on) = self.write_for_client(&write, draft)?;
                 Evaluated { outcome: PartitionOutcome::Write(outcome), rests_on }
             }
             PartitionRequest::Writes(writes) => {
                 let mut outcomes = Vec::with_capacity(writes.len());
                 let mut rests_on = 0;
                 for write in &writes {
-                    let (outcome, index) = self.write(write, draft)?;
+                    let (outcome, index) = self.write_for_client(write, draft)?;
                     outcomes.push(outcome);
                     rests_on = rests_on.max(index);
                 }
@@ -362,6 +371,16 @@ impl Evaluator for PartitionEvaluator {
                 Evaluated { outcome: PartitionOutcome::Done, rests_on: self.newest_index() }
             }
             PartitionRequest::Split(order, step) => self.split(order, step, draft)?,
+            PartitionRequest::Calls(step) => {
+                Evaluated { outcome: self.call_step(step, draft)?, rests_on: self.newest_index() }
+            }
+            PartitionRequest::Identified(identified) => {
+                let (ticket, request) = *identified;
+                self.call = Some(ticket);
+                let evaluated = self.evaluate(request, draft);
+                self.call = None;
+                return evaluated;
+            }
             PartitionRequest::Metered(request) => {
                 self.usage = Some(Usage::default());
                 let evaluated = self.evaluate(*request, draft);
@@ -408,6 +427,7 @@ impl Evaluator for PartitionEvaluator {
                 writes += 1;
             }
         }
+        writes += self.seal_calls(&mut draft);
         let header = EntryHeader {
             term: draft.term,
             generation: self.spec.generation,

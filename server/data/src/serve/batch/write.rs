@@ -233,10 +233,10 @@ impl Service {
             prepared
                 .iter_mut()
                 .for_each(|write| write.return_item_collection_metrics = with_collections);
-            let request = cx.metered(PartitionRequest::Writes(prepared));
-            let outcome = self.write_here(replica, request, cx).await;
+            let request = PartitionRequest::Writes(prepared);
+            let outcome = self.write_items_here(replica, name, request, cx).await;
             let mut taken = piece.len();
-            let done = outcome.and_then(|outcome| match cx.read_meter(name, outcome) {
+            let done = outcome.and_then(|outcome| match outcome {
                 PartitionOutcome::Writes(mut outcomes) => {
                     // Writes that did not fit into the entry go into the next one. A write that
                     // does not fit into its own entry is refused.

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use stator_model::key::hash64;
 use stator_proto::metadata::ANSWER_BYTES_DEFAULT;
 use stator_proto::operation::Effect;
 use stator_server_base::telemetry::log_invalid_request;
 use stator_server_data::context::Caller;
+use stator_server_data::serve::retries::NamedAttempt;
 use stator_server_entry::{Entry, Failure as _};
 
 use super::coding::Coding;
@@ -61,6 +63,8 @@ pub(super) struct Decoded {
     call: Call,
     caller: Caller,
     body_bytes: usize,
+    /// The hash of the body, if the request writes.
+    body_hash: Option<[u8; 8]>,
 }
 
 impl Exchange<'_> {
@@ -71,13 +75,17 @@ impl Exchange<'_> {
             let operation = target.and_then(|it| it.rsplit('.').next()).unwrap_or_default();
             log_invalid_request(self.id, &caller, operation, refusal.name());
         })?;
-        Ok(Decoded { call, caller, body_bytes: body.len() })
+        let body_hash = (call.effect() == Effect::Write).then(|| hash64(body).to_be_bytes());
+        Ok(Decoded { call, caller, body_bytes: body.len(), body_hash })
     }
 
     pub(super) async fn run(&self, decoded: &Decoded) -> Result<Answer, Refusal> {
-        let Decoded { call, caller, body_bytes } = decoded;
+        let Decoded { call, caller, body_bytes, body_hash } = decoded;
         let mut cx = self.entry.context(caller.clone(), self.id.clone(), None);
         cx.needs_index_opt_in = true;
+        if let Some(attempt) = body_hash.as_ref().and_then(|hash| named_attempt(self.head, hash)) {
+            cx.call = self.entry.identify(attempt, &cx).await?;
+        }
         let cx = self.entry.traced(cx, |name| self.head.text(name));
         // An answer grows as JSON, and must fit into memory. SDKs ask for the remaining items.
         let bytes_max =
@@ -116,6 +124,14 @@ impl Exchange<'_> {
     fn json_answer(&self, body: Vec<u8>) -> Answer {
         Answer::ok(self.json.unwrap_or(PLAIN_JSON), body)
     }
+}
+
+/// The attempt that an SDK's headers name, such as `attempt=2; max=3`.
+fn named_attempt<'a>(head: &RequestHead<'a>, request: &'a [u8]) -> Option<NamedAttempt<'a>> {
+    let id = head.first("amz-sdk-invocation-id")?;
+    let mut pairs = head.text("amz-sdk-request").unwrap_or_default().split(';');
+    let number = pairs.find_map(|pair| pair.trim().strip_prefix("attempt=")?.parse().ok());
+    Some(NamedAttempt { id, number, operation: head.text("x-amz-target")?, request })
 }
 
 /// The request's content type, which the answer uses too. `None` if DynamoDB does not accept it.

@@ -9,6 +9,7 @@ use prost::Message as _;
 use stator_consensus::{GroupId, NodeId};
 use stator_machine::socket::Socket;
 use stator_model::api::ReturnConsumedCapacity;
+use stator_model::call::CallAttempt;
 use stator_model::error::Retry;
 use stator_model::{Error, ErrorKind};
 use stator_proto::error::to_detail;
@@ -77,6 +78,7 @@ impl PeerService {
         if message.returns_usage {
             cx = cx.with_capacity(ReturnConsumedCapacity::Indexes);
         }
+        cx.call = CallAttempt::decode(&message.call);
         cx.allows_stale = message.allows_stale;
         let needs_leader = message.needs_leader;
         cx.target = message.target.map(|it| Target { group: GroupId(it.group), needs_leader });

@@ -25,6 +25,7 @@ fn share(fixture: &Fixture) -> Arc<PartitionSpec> {
         host: mailbox(1).0,
         compared: Compared::default(),
         deferred: Default::default(),
+        calls: Default::default(),
         feeds: Default::default(),
         locks: Arc::default(),
     }));

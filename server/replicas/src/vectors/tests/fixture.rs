@@ -122,6 +122,7 @@ impl Fixture {
             host: crate::mailbox::mailbox(1).0,
             compared: Default::default(),
             deferred: Default::default(),
+            calls: Default::default(),
             feeds: Default::default(),
             locks: Arc::default(),
         }));

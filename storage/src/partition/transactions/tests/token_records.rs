@@ -70,7 +70,10 @@ fn the_bound_of_a_refused_entry_is_stored_by_the_next_token() {
 #[test]
 fn a_summary_without_a_bound_allows_tokens_of_any_time() {
     let summary = Summary::parse(Bytes::from_static(&[0, 0, 0, 0, 0, 0, 0, 5, 0])).unwrap();
-    assert_eq!(summary, Summary { commit_time: 5, tokens_until_ms: u64::MAX, is_closed: false });
+    assert_eq!(
+        summary,
+        Summary { commit_time: 5, tokens_until_ms: u64::MAX, ..Summary::default() }
+    );
     assert!(survives(&summary));
 }
 

@@ -20,11 +20,13 @@ pub(super) struct Count {
     left: KeyRange,
     /// The items before these keys, after all entries in flight. `None` after an overflow.
     counted: Option<Counters>,
+    /// The first entry whose record of calls is not copied for the upper child.
+    pub(super) next_calls: u64,
 }
 
 impl Count {
     pub(super) fn new(run: u64, items: KeyRange) -> Self {
-        Self { run, left: items, counted: Some(Counters::default()) }
+        Self { run, left: items, counted: Some(Counters::default()), next_calls: 0 }
     }
 
     pub(super) fn is_complete(&self) -> bool {

@@ -51,6 +51,8 @@ pub(super) struct InFlightEntry {
     /// The partition's state after this entry.
     pub(super) after: PartitionState,
     pub(super) highest_stamp: u64,
+    /// The writes for the record of its calls, until it is sealed.
+    pub(super) calls: Vec<u8>,
 }
 
 /// Why an item is written.
@@ -277,6 +279,7 @@ impl PartitionEvaluator {
                     before: self.state.clone(),
                     after: state.clone(),
                     highest_stamp: self.highest_stamp,
+                    calls: Vec::new(),
                 });
             }
         }

@@ -11,6 +11,7 @@ use stator_model::write::{Action, PreparedWrite};
 use super::archive::{ArchiveStep, Closed};
 use super::merge::{Merge, Merged};
 use super::split::{SplitOutcome, SplitStep};
+use crate::partition::calls::{CallStep, CallTicket, Fence};
 use crate::partition::change_log::Trim;
 use crate::partition::expiry::Due;
 use crate::partition::settings::TableSettings;
@@ -63,28 +64,54 @@ pub enum PartitionRequest {
     /// A step of a trigger.
     #[doc(hidden)]
     Trigger(TriggerStep),
+    /// A step of a retry, or the removal of old calls.
+    Calls(CallStep),
+    /// Run the writes of the inner request as an attempt of a call.
+    Identified(Box<(CallTicket, Self)>),
     /// Run the inner request, and report the capacity that it consumes.
     Metered(Box<Self>),
 }
 
 impl PartitionRequest {
+    /// Makes the request's writes an attempt of a call, if there is a ticket.
+    #[must_use]
+    pub fn in_call(self, ticket: Option<CallTicket>) -> Self {
+        match ticket {
+            Some(ticket) => Self::Identified(Box::new((ticket, self))),
+            None => self,
+        }
+    }
+
+    /// The request without its meter and its call.
+    #[must_use]
+    pub fn inner(&self) -> &Self {
+        match self {
+            Self::Metered(request) => request.inner(),
+            Self::Identified(identified) => identified.1.inner(),
+            request => request,
+        }
+    }
+
     /// Whether the request frees space, or helps to do so, so that a nearly full disk still accepts
     /// it. Deletes and expiry may write to the change log first, so they are refused if space
     /// `is_scarce`.
     #[must_use]
     pub fn makes_room(&self, is_scarce: bool) -> bool {
-        match self {
-            Self::Configure(_) | Self::Trim(_) | Self::Forget { .. } | Self::Trigger(_) => true,
+        match self.inner() {
+            Self::Configure(_)
+            | Self::Trim(_)
+            | Self::Forget { .. }
+            | Self::Trigger(_)
+            | Self::Calls(CallStep::Forget(..)) => true,
             Self::Archive(step) => !matches!(step, ArchiveStep::Load { .. }),
             // A table is deleted only after its splits are cancelled.
             Self::Split(_, SplitStep::Cancel) => true,
-            Self::Expire(_) => !is_scarce,
+            Self::Expire(_) | Self::Calls(CallStep::Fence(..)) => !is_scarce,
             Self::Transaction(step) => !step.adds_work(),
             Self::Write(write) => !is_scarce && matches!(write.action, Action::Delete),
             Self::Writes(writes) => {
                 !is_scarce && writes.iter().all(|write| matches!(write.action, Action::Delete))
             }
-            Self::Metered(request) => request.makes_room(is_scarce),
             _ => false,
         }
     }
@@ -92,12 +119,11 @@ impl PartitionRequest {
     /// If the request writes a single item: the size of the item that it puts, or else zero.
     #[must_use]
     pub fn single_write_bytes(&self) -> Option<usize> {
-        match self {
+        match self.inner() {
             Self::Write(PreparedWrite { action: Action::Put(item), .. }) => {
                 Some(item.as_bytes().len())
             }
             Self::Write(_) => Some(0),
-            Self::Metered(request) => request.single_write_bytes(),
             _ => None,
         }
     }
@@ -105,12 +131,11 @@ impl PartitionRequest {
     /// The keys whose items the request reads or writes for a client or a feed.
     #[must_use]
     pub fn keys(&self) -> Vec<&Key> {
-        match self {
+        match self.inner() {
             Self::Write(write) => vec![&write.key],
             Self::Writes(writes) => writes.iter().map(|write| &write.key).collect(),
             Self::Merge(merge) => merge.versions.iter().map(|it| &it.key).collect(),
             Self::Transaction(step) => step.actions().iter().map(|it| &it.write.key).collect(),
-            Self::Metered(request) => request.keys(),
             _ => Vec::new(),
         }
     }
@@ -118,11 +143,10 @@ impl PartitionRequest {
     /// Whether the request writes items for a client or another region.
     #[must_use]
     pub fn writes_items(&self) -> bool {
-        match self {
+        match self.inner() {
             Self::Write(_) | Self::Writes(_) | Self::Merge(_) => true,
             Self::Archive(step) => matches!(step, ArchiveStep::Load { .. }),
             Self::Transaction(step) => step.writes_items(),
-            Self::Metered(request) => request.writes_items(),
             _ => false,
         }
     }
@@ -161,6 +185,8 @@ pub enum PartitionOutcome {
     /// The outcome of a step of a split.
     #[doc(hidden)]
     Split(SplitOutcome),
+    /// The new fence of a retry. `None` if a later attempt has set one.
+    Fenced(Option<Fence>),
     /// The request was carried out.
     Done,
     /// The outcome of a metered request, and the capacity that it consumed.

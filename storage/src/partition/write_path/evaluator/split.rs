@@ -25,11 +25,11 @@ use crate::partition::transactions::{LockTable, SplitPhase, Step};
 /// [`SplitRun`](crate::partition::transactions::SplitRun), whose steps all have the same order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SplitStep {
-    /// Count up to this many more items of the lower child.
+    /// Count up to this many more items of the lower child. Then copy calls for the upper one.
     Count(u64, usize),
     /// Hold new attempts. If no lock is left, hold all writes.
     Freeze(u64),
-    /// Propose the split entry.
+    /// Copy the last calls, and then propose the split entry.
     Propose(u64),
     /// Refuse the order from now on, and all with lower ids.
     Cancel,
@@ -58,9 +58,8 @@ impl PartitionRequest {
     #[inline]
     #[must_use]
     pub fn is_held_in(&self, phase: SplitPhase) -> bool {
-        match (phase, self) {
+        match (phase, self.inner()) {
             (SplitPhase::Open, _) | (_, Self::Split(..)) => false,
-            (_, Self::Metered(request)) => request.is_held_in(phase),
             // The later parts of a prepare pass, or its first locks would stay.
             (SplitPhase::Draining, Self::Transaction(step)) => {
                 matches!(&**step, Step::Prepare(Some(_), part) if part.results.is_empty())
@@ -147,9 +146,10 @@ impl PartitionEvaluator {
         step: SplitStep,
         draft: &mut Draft,
     ) -> Result<Evaluated<PartitionOutcome>> {
+        let filled = draft.payload.len();
         let outcome = self.split_step(order, step, draft)?;
         let rests_on = match (step, &outcome) {
-            (SplitStep::Count(..), SplitOutcome::Again) => 0,
+            (SplitStep::Count(..), SplitOutcome::Again) if draft.payload.len() == filled => 0,
             // Wait for all entries, including those of Raft and those that request checksums.
             _ => draft.index - u64::from(draft.payload.is_empty()),
         };
@@ -190,15 +190,32 @@ impl PartitionEvaluator {
                 count.step(self.engine.as_ref(), &self.overlay, items_max)?;
                 Ok(SplitOutcome::Again)
             }
-            (SplitStep::Count(..), true) => Ok(SplitOutcome::Next),
+            (SplitStep::Count(..), true) => Ok(match self.hand_over_calls(order.at, draft)? {
+                true => SplitOutcome::Next,
+                false => SplitOutcome::Again,
+            }),
             (SplitStep::Freeze(_), true) => Ok(self.freeze(run)),
             (SplitStep::Propose(_), true) => {
                 let counters =
                     count.divide(self.state.counters).ok_or_else(|| self.wrong_counters())?;
+                let filled = draft.payload.len();
+                if !self.hand_over_calls(order.at, draft)? || draft.payload.len() > filled {
+                    return Ok(SplitOutcome::Again);
+                }
                 self.propose_split(order, run, counters, draft)
             }
             _ => Ok(INTERRUPTED),
         }
+    }
+
+    /// Copies more records of calls for the upper child. Returns whether it has all applied ones.
+    fn hand_over_calls(&mut self, at: u64, draft: &mut Draft) -> Result<bool> {
+        let next = self.splitting.count.as_ref().map_or(0, |count| count.next_calls);
+        let (next, is_complete) = self.copy_calls(at, next, draft)?;
+        if let Some(count) = &mut self.splitting.count {
+            count.next_calls = next;
+        }
+        Ok(is_complete)
     }
 
     pub(super) fn wrong_counters(&self) -> Error {

@@ -249,9 +249,7 @@ impl PartitionEvaluator {
 
     fn close(&mut self, draft: &mut Draft) {
         if !self.state.transactions.is_closed {
-            let transactions = Summary { is_closed: true, ..self.state.transactions };
-            self.push_record(&Summary::key(self.spec.group), Some(&transactions), draft);
-            self.count(draft.index, 0, PartitionState { transactions, ..self.state.clone() });
+            self.push_summary(Summary { is_closed: true, ..self.state.transactions }, draft);
         }
     }
 
@@ -262,7 +260,7 @@ impl PartitionEvaluator {
     }
 
     /// Keeps the bound on the times of tokens above a new one. The entry stores it when it is sealed.
-    fn advance_token_bound(&mut self, wall_ms: u64, draft: &Draft) {
+    pub(super) fn advance_token_bound(&mut self, wall_ms: u64, draft: &Draft) {
         if wall_ms >= self.state.transactions.tokens_until_ms {
             let tokens_until_ms = wall_ms.saturating_add(TOKEN_BOUND_STEP_MS);
             let transactions = Summary { tokens_until_ms, ..self.state.transactions };

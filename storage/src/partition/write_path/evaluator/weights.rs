@@ -1,5 +1,6 @@
 //! Estimates the bytes of requests and outcomes, so that the host can bound its entries and its memory.
 
+use super::calls;
 use super::upkeep::EXPIRY_WEIGHT_BYTES;
 use super::{PartitionEvaluator, PartitionOutcome, PartitionRequest, WriteError, WriteOutcome};
 use crate::partition::transactions::StepOutcome;
@@ -32,6 +33,10 @@ impl PartitionEvaluator {
             }
             PartitionRequest::Transaction(step) => self.step_weight(step),
             PartitionRequest::Archive(step) => self.archive_weight(step),
+            PartitionRequest::Calls(step) => calls::step_weight(step),
+            PartitionRequest::Identified(identified) => {
+                self.request_weight(&identified.1) + calls::recorded_weight(identified.1.inner())
+            }
             PartitionRequest::Metered(request) => self.request_weight(request),
         }
     }
@@ -63,6 +68,7 @@ impl PartitionEvaluator {
             | PartitionOutcome::Sums { .. }
             | PartitionOutcome::Closed(_)
             | PartitionOutcome::Split(_)
+            | PartitionOutcome::Fenced(_)
             | PartitionOutcome::Done => 0,
             PartitionOutcome::Metered(outcome, _) => self.outcome_weight(outcome),
         }

@@ -116,6 +116,18 @@ impl PartitionEvaluator {
         entry::WRITE_BYTES + key + STORED_HEADER_BYTES + value + index_entries
     }
 
+    /// Like [`Self::write`], within the call of the current request.
+    pub(super) fn write_for_client(
+        &mut self,
+        write: &PreparedWrite,
+        draft: &mut Draft,
+    ) -> Result<(WriteOutcome, u64)> {
+        match self.call {
+            Some(ticket) => self.write_in_call(ticket, write, draft),
+            None => self.write(write, draft),
+        }
+    }
+
     /// The outcome of one write, and the index of the entry that it depends on.
     pub(super) fn write(
         &mut self,
