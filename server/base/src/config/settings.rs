@@ -385,6 +385,9 @@ declare_settings! {
         /// Whether to enforce provisioned throughput whatever the cluster says. Only servers for
         /// tests set it.
         enforces_throughput: bool = false;
+        /// Whether DynamoDB's API over HTTP has Stator's extensions, such as calls that take effect
+        /// once. Only servers for tests clear it, so that a test that passes there passes on AWS.
+        has_extensions: bool = true;
         /// The most requests per second of all anonymous callers, or 0. Only servers for tests set
         /// it.
         anonymous_rate: u32 = 0;
