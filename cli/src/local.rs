@@ -76,6 +76,11 @@ pub(crate) struct Local {
     #[arg(long, value_name = "RISK,...", value_delimiter = ',', requires = "init", value_parser = accept::one_of(&RISKS))]
     accept: Vec<Risk>,
 
+    /// Enable Stator's extensions of DynamoDB's API, as on a cluster: an SDK's retry takes effect
+    /// once
+    #[arg(long)]
+    extensions: bool,
+
     /// Limit tables to their provisioned throughput, to test how a program handles throttling
     #[arg(long)]
     enforce_throughput: bool,
@@ -174,7 +179,7 @@ impl Local {
         if let Some(dir) = &self.dir {
             options = options.dir(dir);
         }
-        options = options.separate_databases(self.separate_databases);
+        options = options.separate_databases(self.separate_databases).extensions(self.extensions);
         options = self.init.iter().fold(options, LocalOptions::init);
         options = self.accept.iter().copied().fold(options, LocalOptions::accept);
         for (name, value) in &self.init_parameter {

@@ -61,6 +61,7 @@ impl Default for LocalOptions {
             admin_listen: None,
             // Choosing the address is the only consent that a server for tests needs.
             insecure: true,
+            has_extensions: false,
             table_partitions: 1,
             log_segment: ByteSize::mib(8),
             log_budget: ByteSize::mib(256),
@@ -145,6 +146,16 @@ impl LocalOptions {
         self
     }
 
+    /// Sets whether DynamoDB's API has Stator's extensions, as on a cluster: an SDK's retry then
+    /// takes effect once. The default is false, which applies a retry again, as DynamoDB does.
+    ///
+    /// With extensions, the folder of an older version moves to the newest format.
+    #[must_use]
+    pub const fn extensions(mut self, are_enabled: bool) -> Self {
+        self.config.has_extensions = are_enabled;
+        self
+    }
+
     /// Sets whether tables are limited to their provisioned throughput. The default is false.
     #[must_use]
     pub const fn enforce_throughput(mut self, is_enforced: bool) -> Self {
@@ -188,7 +199,12 @@ impl LocalOptions {
             node.shutdown().await;
             return Err(OpenError::new(error));
         }
-        Database::when_ready(node).await
+        let database = Database::when_ready(node).await?;
+        // An older format would ignore the ids of calls.
+        if self.config.has_extensions {
+            database.upgrade_format().await.map_err(OpenError::new)?;
+        }
+        Ok(database)
     }
 
     /// Whether [`Self::prepare`] can create tables.
