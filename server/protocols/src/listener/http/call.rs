@@ -63,7 +63,7 @@ pub(super) struct Decoded {
     call: Call,
     caller: Caller,
     body_bytes: usize,
-    /// The hash of the body, if the request writes.
+    /// The hash of the body, if the request writes and its retries are to be recognized.
     body_hash: Option<[u8; 8]>,
 }
 
@@ -75,7 +75,8 @@ impl Exchange<'_> {
             let operation = target.and_then(|it| it.rsplit('.').next()).unwrap_or_default();
             log_invalid_request(self.id, &caller, operation, refusal.name());
         })?;
-        let body_hash = (call.effect() == Effect::Write).then(|| hash64(body).to_be_bytes());
+        let is_once = call.effect() == Effect::Write && self.entry.config().has_extensions;
+        let body_hash = is_once.then(|| hash64(body).to_be_bytes());
         Ok(Decoded { call, caller, body_bytes: body.len(), body_hash })
     }
 
