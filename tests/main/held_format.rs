@@ -6,6 +6,8 @@ use std::path::Path;
 use serde_json::json;
 use stator_test_support::process::{Running, directory, eventually, serve};
 
+use crate::retries::{Call, count};
+
 fn start(dir: &Path, data: &str, flags: &[&str]) -> Running {
     let mut command = serve(dir, data);
     command.args(flags);
@@ -36,6 +38,12 @@ fn a_hold_keeps_the_format_until_it_is_released() {
         "{text}"
     );
     assert_eq!(status()["nodes"][0]["hold_format"], 8);
+    // Format 8 cannot store the ids of calls.
+    let add_and_retry = |key: &str| {
+        let call = Call::add(key);
+        [count(&call.attempt(free.endpoint(), 1)), count(&call.retry(free.endpoint()))]
+    };
+    assert_eq!(add_and_retry("held"), [1, 2]);
 
     // A node that is down may return with an older program.
     let mut gone = start(dir.path(), "gone", &join);
@@ -48,6 +56,7 @@ fn a_hold_keeps_the_format_until_it_is_released() {
     let released = database.run_until_ok(&["admin", "release-format"]).out;
     assert_eq!(released, "the cluster writes format 9\n");
     assert!(directory_has("format = 6"));
+    assert_eq!(add_and_retry("released"), [1, 1]);
     let text = database.run(&["status"]).ok();
     assert!(
         text.contains("--hold-format of node 1 is below") && !text.contains("held by"),

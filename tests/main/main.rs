@@ -79,6 +79,8 @@ mod regions;
 #[cfg(feature = "cli")]
 mod released;
 #[cfg(feature = "cli")]
+mod retries;
+#[cfg(feature = "cli")]
 mod security;
 #[cfg(feature = "cli")]
 mod server;

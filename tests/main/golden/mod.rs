@@ -112,6 +112,7 @@ scripts! {
         other_programs,
     }
     local {
+        extensions,
         fault_warnings,
         imports,
         reset,

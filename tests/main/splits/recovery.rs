@@ -10,6 +10,7 @@ use stator_test_support::wait::Wait;
 
 use super::{describe, split, start};
 use crate::in_process::{Cluster, get, put};
+use crate::retries::{Call, expect_exception};
 use crate::server::membership::healing::{set_state, wait_until};
 use crate::server::membership::joining::{client, describe_with_tables};
 use crate::server::membership::restored::update;
@@ -82,6 +83,8 @@ async fn one_survivor_restores_parents_and_children() {
     let survivors = remove_lost(&cluster, 2, vec![1, 2]).await;
     assert_eq!(survivors, [Some(3); 6], "the catalog, two parents and three partitions");
     expect_items(&cluster.node(2)).await;
+    // The lost nodes may have applied the first attempt.
+    expect_exception(&Call::add("0").retry(&cluster.endpoint(2)), "AnswerLostException");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

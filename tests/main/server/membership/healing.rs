@@ -22,7 +22,7 @@ use crate::server::faults::disk::change;
 const TABLE: &str = "music";
 
 /// Adds a node with the settings of the first one.
-async fn join(cluster: &mut Cluster, name: &str) {
+pub(crate) async fn join(cluster: &mut Cluster, name: &str) {
     let first = cluster.config(0);
     let mut config = NodeConfig {
         data_dir: first.data_dir.with_file_name(name),
@@ -57,7 +57,7 @@ pub(crate) async fn wait_until(
 }
 
 /// The nodes of a partition's voters, once it has a leader and no learners.
-fn voters(partition: &PartitionDescription) -> BTreeSet<u64> {
+pub(crate) fn voters(partition: &PartitionDescription) -> BTreeSet<u64> {
     let is_at_rest = partition.learners.is_empty() && partition.leader_node_id.is_some();
     partition.replicas.iter().filter(|_| is_at_rest).map(|replica| replica.node_id).collect()
 }
@@ -92,7 +92,7 @@ pub(crate) async fn set_state(cluster: &Cluster, node_id: u64, state: NodeState)
     }
 }
 
-pub(super) async fn set_table_copies(cluster: &Cluster, copies: u32) {
+pub(crate) async fn set_table_copies(cluster: &Cluster, copies: u32) {
     let request = v1::SetTableCopiesRequest { table_name: TABLE.into(), copies: Some(copies) };
     let wait = Wait::start().every_ms(50);
     while let Err(status) = client(cluster, 0).await.set_table_copies(request.clone()).await {
