@@ -25,7 +25,7 @@ const UNSET = {
 
 /**
  * Starts a server on a free port, and sets no variables. Call `stop` at the end.
- * @param {string[]} flags Flags of `stator local`.
+ * @param {string[]} flags Flags of `stator local`, such as `--extensions`.
  */
 async function local(...flags) {
   const running = await start(flags);
@@ -36,7 +36,7 @@ async function local(...flags) {
  * Runs a server for the tests of a file or a `describe` block. New clients of AWS's SDK connect to it,
  * and DynamoDB's requests to other endpoints fail.
  * @param {{beforeAll: Hook, afterAll: Hook, otherEndpoints?: string[]}} hooks Those of Jest or Vitest, and the further URLs that tests may call.
- * @param {string[]} flags Flags of `stator local`.
+ * @param {string[]} flags Flags of `stator local`, such as `--extensions`.
  */
 function fixture({ beforeAll, afterAll, otherEndpoints = [] }, ...flags) {
   /** @type {import("./process.js").Running | undefined} */

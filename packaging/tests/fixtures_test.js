@@ -87,6 +87,22 @@ test("warnings are passed on", async () => {
   ]);
 });
 
+describe("a server with extensions", () => {
+  const server = fixture({ beforeAll, afterAll }, "--extensions");
+
+  test("applies a retry once", async () => {
+    const db = new DynamoDB();
+    await db.createTable(table);
+    await server.addFault({ kind: "error_after", count: 1 });
+    const answer = await db.putItem({
+      ...music,
+      Item: { artist: { S: "Acme" } },
+      ConditionExpression: "attribute_not_exists(artist)",
+    });
+    expect(answer.$metadata.attempts).toBe(2);
+  });
+});
+
 describe("a server with flags", () => {
   const flags = ["--init", `${__dirname}/init`, "--separate-databases"];
   const server = fixture({ beforeAll, afterAll }, ...flags);

@@ -12,14 +12,16 @@ import boto3
 import pytest
 import stator_db
 
+TABLE = {
+    "TableName": "music",
+    "KeySchema": [{"AttributeName": "artist", "KeyType": "HASH"}],
+    "AttributeDefinitions": [{"AttributeName": "artist", "AttributeType": "S"}],
+    "BillingMode": "PAY_PER_REQUEST",
+}
+
 
 def create_table() -> None:
-    boto3.client("dynamodb").create_table(
-        TableName="music",
-        KeySchema=[{"AttributeName": "artist", "KeyType": "HASH"}],
-        AttributeDefinitions=[{"AttributeName": "artist", "AttributeType": "S"}],
-        BillingMode="PAY_PER_REQUEST",
-    )
+    boto3.client("dynamodb").create_table(**TABLE)
 
 
 @pytest.mark.parametrize("artist", ["Acme", "No One You Know"])
@@ -72,6 +74,22 @@ def test_the_server_stops() -> None:
         port = urlsplit(server.endpoint).port
     with pytest.raises(ConnectionRefusedError):
         socket.create_connection(("127.0.0.1", port))
+
+
+@pytest.mark.parametrize(("flags", "expected"), [([], "2"), (["--extensions"], "1")])
+def test_only_extensions_apply_a_retry_once(flags: list[str], expected: str) -> None:
+    with stator_db.local(*flags) as server:
+        db = boto3.client("dynamodb", **server.config)
+        db.create_table(**TABLE)
+        server.add_fault("error_after", count=1)
+        answer = db.update_item(
+            TableName="music",
+            Key={"artist": {"S": "Acme"}},
+            UpdateExpression="ADD n :one",
+            ExpressionAttributeValues={":one": {"N": "1"}},
+            ReturnValues="UPDATED_NEW",
+        )
+    assert answer["Attributes"] == {"n": {"N": expected}}
 
 
 def test_a_failed_start_names_the_reason() -> None:

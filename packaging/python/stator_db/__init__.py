@@ -53,7 +53,10 @@ def program() -> Path:
 
 @contextlib.contextmanager
 def local(*arguments: str | Path) -> Iterator[Server]:
-    """Runs a server on a free port. The arguments are flags of `stator local`."""
+    """Runs a server on a free port. The arguments are flags of `stator local`.
+
+    With `--extensions`, an SDK's retry takes effect once, as on a cluster.
+    """
     command = [str(program()), "local", "--port", "0", "--json", *map(str, arguments)]
     # Any argument of DynamoDB Local would otherwise keep the data in the working directory.
     if not any(map(_STORAGE.match, command)):

@@ -33,7 +33,7 @@ def stator_other_endpoints() -> Sequence[str]:
 
 @pytest.fixture(scope="session")
 def stator_arguments() -> Sequence[str | Path]:
-    """The flags of `stator local` for the other fixtures. Override it in conftest.py."""
+    """The flags of `stator local`, such as `--extensions`. Override it in conftest.py."""
     return []
 
 
