@@ -39,15 +39,18 @@
 //! - Table ids are never reused, so the remains of a deleted table never appear in another one.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use stator_model::key::Key;
-use stator_model::schema::KeySchema;
 
 use crate::error::{Error, Result};
 use crate::item::Region;
 use crate::machine::GroupId;
 
+mod items;
 mod ranges;
 
+use items::with_tag;
+pub use items::{
+    collection_key, hash_in, item_key, item_key_of, lock_key, primary_key, tombstone_key,
+};
 pub(crate) use ranges::NO_HASHES;
 pub use ranges::{
     PartitionRanges, collection_range, end_of_prefix, hash_range, local_index_range,
@@ -456,57 +459,6 @@ fn item_prefix(table_id: u32, hash: u64) -> [u8; ITEM_PREFIX_BYTES] {
     prefix[1..5].copy_from_slice(&table_id.to_be_bytes());
     prefix[5..].copy_from_slice(&hash.to_be_bytes());
     prefix
-}
-
-/// The key of an item.
-#[must_use]
-pub fn item_key(table_id: u32, key: &Key) -> Bytes {
-    encode_item(table_id, key.hash(), key.bytes())
-}
-
-/// The key of the tombstone of the item with this key.
-#[must_use]
-pub fn tombstone_key(item_key: &[u8]) -> Bytes {
-    with_tag(TOMBSTONE, item_key)
-}
-
-/// The key of the item that a tombstone or a lock belongs to.
-#[must_use]
-pub fn item_key_of(key: &[u8]) -> Bytes {
-    with_tag(ITEM, key)
-}
-
-/// The key of the lock of the item with this key.
-#[must_use]
-pub fn lock_key(item_key: &[u8]) -> Bytes {
-    with_tag(LOCK, item_key)
-}
-
-/// The key that stores the total size of all items with the same partition key as `key`.
-#[must_use]
-pub fn collection_key(table_id: u32, key: &Key) -> Bytes {
-    with_tag(COLLECTION, &encode_item(table_id, key.hash(), key.partition_bytes()))
-}
-
-fn with_tag(tag: u8, key: &[u8]) -> Bytes {
-    let mut out = BytesMut::from(key);
-    if let Some(first) = out.first_mut() {
-        *first = tag;
-    }
-    out.freeze()
-}
-
-/// The hash in the key of an item, or of its tombstone.
-#[must_use]
-pub fn hash_in(key: &[u8]) -> Option<u64> {
-    let hash = key.get(ITEM_PREFIX_BYTES - 8..ITEM_PREFIX_BYTES)?;
-    Some(u64::from_be_bytes(hash.try_into().ok()?))
-}
-
-/// The primary key in an item's engine key, or `None` if it does not match the schema.
-#[must_use]
-pub fn primary_key(schema: &KeySchema, item_key: &Bytes) -> Option<Key> {
-    Key::from_encoded(schema, item_key.slice(ITEM_PREFIX_BYTES.min(item_key.len())..))
 }
 
 /// Bytes in hexadecimal, at most the first 64. Errors and logs show keys in this form.
