@@ -119,8 +119,11 @@ impl Index {
         match *body {
             Body::Head(_) => {}
             Body::Entry { index, term, kind, again, .. } => {
-                if index <= group.mark.index || index == u64::MAX {
+                if index <= group.mark.index {
                     return Err("an entry at or below its group's mark");
+                }
+                if index == u64::MAX {
+                    return Err("an entry whose index is too large");
                 }
                 let slot = Slot { term, is_configuration: kind == LogEntry::CONFIGURATION, place };
                 if again {

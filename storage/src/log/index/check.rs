@@ -66,7 +66,10 @@ impl Index {
                 if entry.index <= state.mark.index {
                     return Err("the entry is at or below the mark");
                 }
-                if entry.index - 1 > state.last || entry.index == u64::MAX {
+                if entry.index == u64::MAX {
+                    return Err("the entry's index is too large");
+                }
+                if entry.index - 1 > state.last {
                     return Err("the entry leaves a gap");
                 }
                 (state.last, state.untouched) = (entry.index, false);
