@@ -102,6 +102,7 @@ kinds! {
 
     BackupsStopped      "backups_stopped"      Alarm    Backups;
     BackupsAtRisk       "backups_at_risk"      Alarm    Backups;
+    BackupDamaged       "backup_damaged"       Alarm    Backups      "StatorBackupDamaged";
     BackupsLimited      "backups_limited"      Note     Backups;
     BackupOverdue       "backup_overdue"       Alarm    Backups      "StatorBackupOverdue";
     BackupLate          "backup_late"          Warning  Backups      "StatorBackupLate";

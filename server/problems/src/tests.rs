@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use stator_proto::v1::{
-    DescribeClusterResponse, Liveness, NodeDescription, NodeSecurity, Obstacle, RecentRequests,
-    RegionLag, TableBackups, TriggerHealth, WorkReport, WorkState,
+    BackupRisk, DescribeClusterResponse, Liveness, NodeDescription, NodeSecurity, Obstacle,
+    RecentRequests, RegionLag, TableBackups, TriggerHealth, WorkReport, WorkState,
 };
 use stator_server_base::metrics::Metrics;
 
@@ -65,11 +65,11 @@ const RULES: &[(&str, &str, Fault)] = &[
     ("BackupLate", "cannot be restored yet", |it| backups(it).is_late = true),
     ("BackupDamaged", "is damaged", |it| {
         let text = "the backup first of music is damaged".to_owned();
-        it.backup_risks.push(stator_proto::v1::BackupRisk { text, is_urgent: true });
+        it.backup_risks.push(BackupRisk { text, is_urgent: true, is_damage: true });
     }),
     ("BackupOverdue", "is overdue", |it| {
         let text = "the scheduled backup of the table music is overdue".to_owned();
-        it.backup_risks.push(stator_proto::v1::BackupRisk { text, is_urgent: true });
+        it.backup_risks.push(BackupRisk { text, is_urgent: true, is_damage: false });
     }),
     ("BackupGap", "no moment of music", |it| {
         let table = backups(it);

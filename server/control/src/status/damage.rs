@@ -73,7 +73,7 @@ impl DamageRecord {
         let backups = self.backups.as_ref().map(|DamagedBackups { count, name, why }| {
             let others =
                 if *count > 1 { format!(", like {} more", count - 1) } else { String::new() };
-            urgent(format!(
+            urgent_damage(format!(
                 "the backup {name} of {table} is damaged{others}: {why}. Create a new backup. Then \
                  put the object back, or run `stator backup delete`"
             ))
@@ -86,16 +86,23 @@ impl DamageRecord {
                 it.why
             ),
             is_urgent: now_ms.saturating_sub(it.found_ms) < DAY_MS,
+            is_damage: true,
         });
         let unread = self.read_error.as_ref().map(|why| {
-            urgent(format!("the backups of {table} may be damaged, and are being checked: {why}"))
+            let text =
+                format!("the backups of {table} may be damaged, and are being checked: {why}");
+            urgent_damage(text)
         });
         [backups, moments, unread].into_iter().flatten().collect()
     }
 }
 
 const fn urgent(text: String) -> BackupRisk {
-    BackupRisk { text, is_urgent: true }
+    BackupRisk { text, is_urgent: true, is_damage: false }
+}
+
+const fn urgent_damage(text: String) -> BackupRisk {
+    BackupRisk { text, is_urgent: true, is_damage: true }
 }
 
 /// Reads why tables may not come back as expected, the urgent reasons first. It takes the urgent
@@ -114,7 +121,9 @@ pub(crate) async fn read_risks(
         Ok((damage, jumps)) => {
             risks.extend(damage.iter().flat_map(|record| record.risks(now_ms)));
             let periods = jumps.iter().flat_map(|it| &it.periods);
-            risks.extend(periods.map(|it| BackupRisk { text: it.to_string(), is_urgent: false }));
+            risks.extend(
+                periods.map(|it| BackupRisk { text: it.to_string(), ..Default::default() }),
+            );
         }
         Err(error) => risks.push(urgent(format!("the state of the backups is unknown: {error}"))),
     }
@@ -150,5 +159,6 @@ mod tests {
             Some(LostMoments { first_ms: 0, last_ms: 1, why: "b".into(), found_ms: 5 });
         let urgency = |ms| Vec::from_iter(record.risks(ms).iter().map(|risk| risk.is_urgent));
         assert_eq!([DAY_MS + 4, DAY_MS + 5].map(urgency), [[true, true], [true, false]]);
+        assert!(record.risks(0).iter().all(|risk| risk.is_damage));
     }
 }

@@ -75,7 +75,8 @@ mod tests {
             }));
         }
         let risks = [format!("the backups may be damaged: {why}"), "a backup is damaged".into()];
-        cluster.backup_risks = risks.map(|text| BackupRisk { text, is_urgent: true }).into();
+        cluster.backup_risks =
+            risks.map(|text| BackupRisk { text, is_urgent: true, is_damage: true }).into();
         cluster.backup_failures = vec![format!("the cleanup has failed: {why}")];
         cluster.settings_backup_problem = Some(why.into());
         let all = crate::findings(&cluster, 0).into_iter();

@@ -63,6 +63,7 @@ pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
 fn reported_risk(risk: &BackupRisk) -> Finding {
     let kind = match ReportedCause::decode(&risk.text) {
         _ if !risk.is_urgent => Kind::BackupsLimited,
+        _ if risk.is_damage => Kind::BackupDamaged,
         Some(ReportedCause::OverdueSchedule) => Kind::BackupOverdue,
         _ => Kind::BackupsAtRisk,
     };
@@ -146,6 +147,15 @@ fn table_warnings(table: &TableBackups) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn damage_raises_only_its_own_alert() {
+        let alerts = [true, false].map(|is_damage| {
+            let risk = BackupRisk { text: "why".into(), is_urgent: true, is_damage };
+            reported_risk(&risk).kind.alert()
+        });
+        assert_eq!(alerts, [Some("StatorBackupDamaged"), Some("StatorAlarm")]);
+    }
 
     #[test]
     fn a_late_table_and_a_new_gap_fail_the_check() {

@@ -279,7 +279,11 @@ mod tests {
     fn each_overdue_schedule_has_one_alarm() {
         let mut cluster = healthy();
         let text = format!("{SCHEDULED_BACKUP} music and 1 more is overdue: why");
-        cluster.backup_risks.push(stator_proto::v1::BackupRisk { text, is_urgent: true });
+        cluster.backup_risks.push(stator_proto::v1::BackupRisk {
+            text,
+            is_urgent: true,
+            is_damage: false,
+        });
         cluster.work.extend(["music", "notes"].map(|table| WorkReport {
             kind: WorkKind::Schedule.name().into(),
             table_name: table.into(),
