@@ -53,6 +53,7 @@ pub use definition::*;
 pub use expiry::*;
 pub use items::*;
 #[doc(hidden)]
+pub(crate) use operations::OWN_ACTIONS;
 pub use operations::{Access, Memory, OperationKind, TypedRow};
 pub use operations::{Answer, Operation, Request};
 pub use options::{AnswerDetails, RequestOptions};

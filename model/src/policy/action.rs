@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::Effect;
 use super::pattern::matches;
+use crate::api::OWN_ACTIONS;
 use crate::shape::OPERATIONS;
 use crate::spelling::distance;
 use crate::{Error, Result};
@@ -35,29 +36,6 @@ const OF_DYNAMODB: [&str; 22] = [
     "WriteDataForReplication",
 ];
 
-/// Stator's own actions.
-const OF_STATOR: [&str; 19] = [
-    "AddRegion",
-    "DeleteStoredBackups",
-    "DescribeCluster",
-    "ListRegions",
-    "ListTriggers",
-    "ManageCertificates",
-    "ManageKeys",
-    "ManagePlacement",
-    "ManageTriggers",
-    "ReadMetrics",
-    "ReadStore",
-    "RemoveLostNodes",
-    "RemoveRegion",
-    "RestoreCluster",
-    "SetClusterCopies",
-    "SetNodeState",
-    "SetThroughputEnforcement",
-    "TruncateTable",
-    "VerifyPartition",
-];
-
 /// Operations that need the actions of their parts. A `Deny` of one would deny nothing.
 const COMPOSITE: [&str; 5] = [
     "BatchExecuteStatement",
@@ -74,7 +52,7 @@ const ON_BACKUPS: [&str; 3] = ["DeleteBackup", "DescribeBackup", "RestoreTableFr
 
 const FIRST_OF_STATOR: usize = OPERATIONS.len() + OF_DYNAMODB.len();
 /// The number of actions that a policy can name.
-const COUNT: usize = FIRST_OF_STATOR + OF_STATOR.len();
+const COUNT: usize = FIRST_OF_STATOR + OWN_ACTIONS.len();
 const _: () = assert!(COUNT + 2 <= u128::BITS as usize);
 
 /// An action of a policy, such as `dynamodb:GetItem`.
@@ -208,7 +186,7 @@ impl Action {
         match self.0 {
             at if at < OPERATIONS.len() => OPERATIONS[at],
             at if at < FIRST_OF_STATOR => OF_DYNAMODB[at - OPERATIONS.len()],
-            at if at < COUNT => OF_STATOR[at - FIRST_OF_STATOR],
+            at if at < COUNT => OWN_ACTIONS[at - FIRST_OF_STATOR],
             COUNT => "DescribeRoutes",
             _ => "Replicate",
         }

@@ -4,6 +4,7 @@
 mod server;
 mod typed;
 
+pub(crate) use self::server::OWN_ACTIONS;
 #[allow(clippy::wildcard_imports, reason = "the table names every request and answer")]
 use super::*;
 use crate::error::Result;

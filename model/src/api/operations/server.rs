@@ -19,6 +19,30 @@
 //! `catalog`, `control`, `recovery`, `regions` and `statements` are parts of the server. This crate
 //! only passes them on as tokens.
 
+/// The actions that DynamoDB lacks. Policies name them like `stator:AddRegion`. A row's `permission`
+/// compiles only if it is listed here or DynamoDB has it, so a typo cannot create an action.
+pub(crate) const OWN_ACTIONS: &[&str] = &[
+    "AddRegion",
+    "DeleteStoredBackups",
+    "DescribeCluster",
+    "ListRegions",
+    "ListTriggers",
+    "ManageCertificates",
+    "ManageKeys",
+    "ManagePlacement",
+    "ManageTriggers",
+    "ReadMetrics",
+    "ReadStore",
+    "RemoveLostNodes",
+    "RemoveRegion",
+    "RestoreCluster",
+    "SetClusterCopies",
+    "SetNodeState",
+    "SetThroughputEnforcement",
+    "TruncateTable",
+    "VerifyPartition",
+];
+
 /// Calls the macro `$callback` with the rows of the server's operations. Any further tokens precede
 /// the rows, so that a macro can receive both tables.
 #[doc(hidden)]
