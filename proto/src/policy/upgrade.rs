@@ -10,6 +10,8 @@
 //! | a `Deny` on a table never covers its streams and backups | names their actions by a wildcard |
 //! | an ARN never matches the cluster | replaces the path `*` by `table/*` |
 //! | `LeadingKeys` allows no request without keys | drops the prefix `ForAllValues` |
+//!
+//! `server/control/src/upgrade` lists all parts of an upgrade, and says where a new one belongs.
 
 #[cfg(test)]
 mod tests;

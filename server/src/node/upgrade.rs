@@ -1,4 +1,6 @@
 //! Raises an older directory together with the other members, before the log and the engine open.
+//!
+//! `server/control/src/upgrade` lists all parts of an upgrade, and says where a new one belongs.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! Version 0.1.0 kept the progress of a dump and of its loads in one file, `FILE.progress`.
+//!
+//! `server/control/src/upgrade` lists all parts of an upgrade, and says where a new one belongs.
 
 use std::fs;
 use std::path::Path;

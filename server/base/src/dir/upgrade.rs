@@ -2,6 +2,8 @@
 //!
 //! `DIR/upgrading` exists from just before `node.toml` keeps older programs out, until those of all
 //! members do.
+//!
+//! `server/control/src/upgrade` lists all parts of an upgrade, and says where a new one belongs.
 
 use super::rejoin::delete;
 use super::{DataDir, DirError, FLOOR_FORMAT, read_small, sync_directory, write_whole};

@@ -1,4 +1,6 @@
 //! Explains why a cluster does not write the newest format.
+//!
+//! `server/control/src/upgrade` lists all parts of an upgrade, and says where a new one belongs.
 
 use stator_proto::v1::DescribeClusterResponse;
 use stator_server_base::formats::NEWEST;

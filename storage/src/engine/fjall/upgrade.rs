@@ -2,6 +2,8 @@
 //!
 //! New options apply only when fjall opens the database, so the switch opens it twice. The options
 //! are replaced atomically: after a kill, the next start finds the switch done or repeats it.
+//!
+//! `server/control/src/upgrade` lists all parts of an upgrade, and says where a new one belongs.
 
 use std::path::Path;
 
