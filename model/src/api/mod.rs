@@ -52,8 +52,8 @@ pub use capacity::{ConsumedCapacity, ReturnConsumedCapacity};
 pub use definition::*;
 pub use expiry::*;
 pub use items::*;
-#[doc(hidden)]
 pub(crate) use operations::OWN_ACTIONS;
+#[doc(hidden)]
 pub use operations::{Access, Memory, OperationKind, TypedRow};
 pub use operations::{Answer, Operation, Request};
 pub use options::{AnswerDetails, RequestOptions};
