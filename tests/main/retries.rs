@@ -208,6 +208,7 @@ fn a_first_attempt_after_its_retry_does_nothing(one: &str, other: &str) {
 }
 
 fn a_batch_replaces_no_newer_value(one: &str, other: &str) {
+    put(one, &item("deleted", 0));
     let writes = json!([
         {"PutRequest": {"Item": item("kept", 1)}},
         {"PutRequest": {"Item": item("replaced", 1)}},
