@@ -9,7 +9,7 @@
 //!
 //! | layer | modules |
 //! |---|---|
-//! | the process | `runtime`, `state`, `traces`, `telemetry`, `metrics`, `faults`, `clock`, `dir`, `config` |
+//! | the process | `runtime`, `state`, `pauses`, `traces`, `telemetry`, `metrics`, `faults`, `clock`, `dir`, `config` |
 //! | definitions | `errors`, `formats`, `join`, `planted`, `text`, `wording` |
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 #![cfg_attr(
@@ -29,6 +29,7 @@ pub mod faults;
 pub mod formats;
 pub mod join;
 pub mod metrics;
+pub mod pauses;
 pub mod planted;
 pub mod runtime;
 pub mod state;

@@ -11,11 +11,13 @@ pub enum PlantedBug {
     LostWriteSentAgain,
     /// Forwarding: a write is sent again after its leader was replaced.
     WriteOfReplacedLeaderSentAgain,
+    /// Entry: a write is served after a pause of its node, or after its connection has closed.
+    LateWriteServed,
 }
 
 #[cfg(feature = "faults")]
 impl PlantedBug {
-    /// All bugs that can be planted.
+    /// The bugs that send a write twice.
     pub const ALL: [Self; 2] = [Self::LostWriteSentAgain, Self::WriteOfReplacedLeaderSentAgain];
 }
 

@@ -22,6 +22,7 @@ use stator_server_data::throttling::Permit;
 
 use crate::action::Action;
 use crate::dispatch::serve;
+use crate::late::LateWrites;
 #[cfg(feature = "server")]
 use crate::operations::ServerOperation;
 #[cfg(feature = "server")]
@@ -49,6 +50,7 @@ impl Failure for Error {
 /// A node, as its listeners see it.
 pub struct Entry {
     node: Arc<NodeParts>,
+    pub late_writes: LateWrites,
     #[cfg(feature = "server")]
     faults: Option<Arc<Faults>>,
 }
@@ -56,6 +58,7 @@ pub struct Entry {
 impl Entry {
     pub fn new(node: Arc<NodeParts>) -> Arc<Self> {
         Arc::new(Self {
+            late_writes: LateWrites::new(node.clock.clone(), node.metrics.clone()),
             #[cfg(feature = "server")]
             faults: node
                 .peers
@@ -75,7 +78,7 @@ impl Entry {
     /// Authorizes and admits a request, runs `work`, and records the result.
     ///
     /// # Errors
-    /// The caller is not allowed, the node has no capacity, or `work` fails.
+    /// The caller is not allowed, the node has no capacity, a write is late, or `work` fails.
     #[expect(
         clippy::manual_async_fn,
         reason = "the future of an `async fn` has its arguments twice"
@@ -108,7 +111,11 @@ impl Entry {
                     if node.tables.has_answered_changes() {
                         self.await_table_changes(&action, cx).await;
                     }
-                    work(node).await
+                    if action.access.writes() && self.late_writes.is_late(cx) {
+                        Err(self.late_writes.refuse(cx).await.into())
+                    } else {
+                        work(node).await
+                    }
                 }
                 Err(error) => Err(error.into()),
             };

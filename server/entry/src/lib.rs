@@ -11,7 +11,7 @@
 //! through `ServerOperation::serve` otherwise. Both are derived from the tables of operations.
 //!
 //! `passage` has the steps for callers on the network: their permissions (`permissions`,
-//! `regions`), their limits, and the audit log.
+//! `regions`), their limits, and the audit log. `late` refuses writes whose callers may have given up.
 //!
 //! This crate is internal to `stator-server`, whose invariants it follows. Its API can change in
 //! any release.
@@ -24,7 +24,7 @@
 //! |---|---|
 //! | the entry | `entry`, `operations` |
 //! | callers on the network | `passage`, `permissions`, `regions` |
-//! | requests | `dispatch`, `action` |
+//! | requests | `dispatch`, `late`, `action` |
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 #![cfg_attr(
     not(feature = "server"),
@@ -34,6 +34,7 @@
 mod action;
 mod dispatch;
 mod entry;
+mod late;
 #[cfg(feature = "server")]
 mod operations;
 #[cfg(feature = "server")]
@@ -48,5 +49,6 @@ pub use self::dispatch::serve;
 #[cfg(feature = "server")]
 pub use self::dispatch::serve_as_dynamodb;
 pub use self::entry::{Entry, Failure};
+pub use self::late::LateWrites;
 #[cfg(feature = "server")]
 pub use self::operations::ServerOperation;

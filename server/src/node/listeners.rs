@@ -96,6 +96,12 @@ impl Node {
             data.as_deref().unwrap_or("memory")
         ));
         self.until_stopped("the history of requests", self.inner.activity.clone().run());
+        // A debugger often pauses a server for tests, together with its callers.
+        if self.inner.peers.is_some() {
+            let entry = self.entry.clone();
+            let watch = async move { entry.late_writes.watch_pauses().await };
+            self.until_stopped("the detection of pauses", watch);
+        }
         log_protection(&self.inner, listening);
         let options = HttpOptions { databases: sockets.databases, ..self.http_options() };
         let listener =

@@ -155,12 +155,15 @@ pub fn read_answer(stream: &mut impl BufRead) -> Answer {
     answer
 }
 
-/// Sends the texts of requests on a new connection to `HOST:PORT`, closes it for writing, and
-/// returns all that the server answers.
+/// Sends the texts of requests on a new connection to `HOST:PORT`, and returns all that the server
+/// answers. It closes the connection for writing once the first answer begins, so only the first
+/// request may be a write.
 pub async fn exchange(dialer: &Dialer, address: &str, requests: &str) -> String {
     let mut socket = dialer.connect(address).await.expect("connected");
     socket.write_all(requests.as_bytes()).await.expect("written");
-    socket.shutdown().await.expect("closed for writing");
+    // The server may have closed the connection already.
+    let _ = socket.peek(&mut [0]).await;
+    let _ = socket.shutdown().await;
     let mut answer = Vec::new();
     // The server may close the connection without TLS's last message.
     let _ = socket.read_to_end(&mut answer).await;

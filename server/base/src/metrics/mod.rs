@@ -89,6 +89,8 @@ pub struct Metrics {
     #[cfg_attr(not(feature = "otlp"), expect(dead_code, reason = "nothing is traced"))]
     pub(crate) spans: [Counter; 2],
     throttled: Counter,
+    /// The writes whose connection had closed, and those that met a pause.
+    late_writes: [Counter; 2],
     writes_delayed: Counter,
     forwarded: Counter,
     forwarded_by_grpc: Counter,
@@ -189,6 +191,7 @@ impl Metrics {
         Self {
             requests: requests::Requests::new(t.0),
             throttled: t.counter("throttled", "Requests refused because of overload or a lack of space"),
+            late_writes: t.labelled("late_writes", "Writes refused because their connection had closed, or this node had been paused", "cause", ["closed", "pause"]),
             writes_delayed: t.counter("writes_delayed", "Writes that their leader has delayed, because the merges of a replica lag"),
             forwarded: t.counter("forwarded", "Requests forwarded to another node"),
             forwarded_by_grpc: t.counter("forwarded_by_grpc", "Requests forwarded to another node by gRPC, which is slower than the usual connection"),

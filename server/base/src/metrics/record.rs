@@ -218,6 +218,11 @@ impl Metrics {
         self.uncertain.inc();
     }
 
+    /// Counts a write that was refused because its connection had closed, or else for a pause.
+    pub fn late_write(&self, is_closed: bool) {
+        self.late_writes[usize::from(!is_closed)].inc();
+    }
+
     /// Counts a retry that has found an earlier attempt of its call applied.
     pub fn recognized_retry(&self) {
         self.recognized_retries.inc();

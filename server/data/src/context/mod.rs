@@ -49,6 +49,8 @@ pub struct CallContext {
     /// Whether the caller retries by itself. If so, routing gives up after a few attempts instead
     /// of retrying until the deadline, and the caller delays the refusals of a limit.
     pub caller_retries: bool,
+    /// Whether the caller had closed its connection when the request was read.
+    pub is_abandoned: bool,
     /// Whether the console has sent the request for a visitor.
     pub is_from_console: bool,
     /// Whether a global index refuses strong reads unless it has opted in, as over HTTP.
@@ -101,6 +103,7 @@ impl CallContext {
             target: None,
             of_catalog: false,
             caller_retries: false,
+            is_abandoned: false,
             is_from_console: false,
             needs_index_opt_in: false,
             lists_shards_once: false,

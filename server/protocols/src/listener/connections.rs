@@ -94,6 +94,8 @@ pub struct ConnectionState {
     /// One of the permits for clients, or of those for nodes.
     permit: Mutex<Option<OwnedSemaphorePermit>>,
     cut: AtomicBool,
+    /// Whether the node has read the end of the client's input.
+    pub(super) has_input_ended: AtomicBool,
     /// Wakes the task that reads from and writes to the connection when it is closed.
     driver: AtomicWaker,
     /// The bytes of requests that are being received.
@@ -135,6 +137,7 @@ impl ConnectionLimits {
             started: Instant::now(),
             permit: Mutex::new(None),
             cut: AtomicBool::new(false),
+            has_input_ended: AtomicBool::new(false),
             driver: AtomicWaker::new(),
             budget: Arc::new(ConnectionBudget::of_connection(&self.requests)),
             answers: ConnectionAnswers::of_connection(&self.answers),

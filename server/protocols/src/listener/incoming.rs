@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -323,6 +324,29 @@ impl Connection {
     }
 }
 
+/// Reads all that has arrived and fits, and returns whether the input ends after it. So the node
+/// knows of a closed connection before it starts the last request.
+///
+/// The last read costs no system call: after a short read, tokio waits for the socket's next event.
+fn poll_read_all(
+    mut stream: Pin<&mut impl AsyncRead>,
+    cx: &mut Context<'_>,
+    buf: &mut ReadBuf<'_>,
+) -> Poll<io::Result<bool>> {
+    let start = buf.remaining();
+    while buf.remaining() > 0 {
+        let before = buf.remaining();
+        match stream.as_mut().poll_read(cx, buf) {
+            Poll::Ready(Ok(())) if buf.remaining() < before => {}
+            Poll::Ready(Err(error)) if before == start => return Poll::Ready(Err(error)),
+            Poll::Ready(_) => return Poll::Ready(Ok(true)),
+            Poll::Pending if before == start => return Poll::Pending,
+            Poll::Pending => break,
+        }
+    }
+    Poll::Ready(Ok(false))
+}
+
 impl AsyncRead for Connection {
     fn poll_read(
         mut self: Pin<&mut Self>,
@@ -334,7 +358,14 @@ impl AsyncRead for Connection {
             buf.put_slice(&self.unread.split_to(bytes));
             return Poll::Ready(Ok(()));
         }
-        self.stream(cx)?.poll_read(cx, buf)
+        if self.conn.has_input_ended.load(Ordering::Relaxed) {
+            return Poll::Ready(Ok(()));
+        }
+        let has_ended = std::task::ready!(poll_read_all(self.stream(cx)?, cx, buf))?;
+        if has_ended {
+            self.conn.has_input_ended.store(true, Ordering::Relaxed);
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -365,5 +396,29 @@ impl AsyncWrite for Connection {
 
     fn is_write_vectored(&self) -> bool {
         self.stream.is_write_vectored()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_read_reports_the_end_that_follows_its_bytes() {
+        let (mut client, mut server) = tokio::io::duplex(64);
+        let mut read = || {
+            let mut space = [0; 8];
+            let (cx, mut buf) = (&mut Context::from_waker(Waker::noop()), ReadBuf::new(&mut space));
+            let polled = poll_read_all(Pin::new(&mut server), cx, &mut buf);
+            polled.map(|has_ended| (buf.filled().len(), has_ended.expect("no error")))
+        };
+        assert_eq!(read(), Poll::Pending);
+        client.write_all(b"open").await.expect("written");
+        assert_eq!(read(), Poll::Ready((4, false)));
+        client.write_all(b"then closed").await.expect("written");
+        drop(client);
+        assert_eq!([read(), read()], [(8, false), (3, true)].map(Poll::Ready));
     }
 }

@@ -215,9 +215,9 @@ async fn send_and_close(node: &Node, text: &str) -> String {
 async fn requests_that_sdks_do_not_send_are_answered() {
     let cluster = one_node(|config| config.cors = vec!["*".to_owned()]).await;
     let node = cluster.node(0);
-    let put = r#"{"TableName":"music","Item":{"id":{"S":"a"}}}"#;
-    let head = LIST.replace("ListTables", "PutItem");
-    let text = format!("{head}\r\nhost: node\r\ncontent-length: {}\r\n\r\n{put}", put.len());
+    let get = r#"{"TableName":"music","Key":{"id":{"S":"absent"}}}"#;
+    let head = LIST.replace("ListTables", "GetItem");
+    let text = format!("{head}\r\nhost: node\r\ncontent-length: {}\r\n\r\n{get}", get.len());
     let answer = send_and_close(&node, &text).await;
     assert!(answer.starts_with("HTTP/1.1 200 ") && answer.ends_with("\r\n\r\n{}"), "{answer}");
 

@@ -1,6 +1,7 @@
 //! Runs a decoded request of DynamoDB's API. Both ways to read HTTP end here.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -84,6 +85,9 @@ impl Exchange<'_> {
         let Decoded { call, caller, body_bytes, body_hash } = decoded;
         let mut cx = self.entry.context(caller.clone(), self.id.clone(), None);
         cx.needs_index_opt_in = true;
+        // A server for tests serves late writes.
+        cx.is_abandoned =
+            self.conn.has_input_ended.load(Ordering::Relaxed) && self.entry.faults().is_none();
         if let Some(attempt) = body_hash.as_ref().and_then(|hash| named_attempt(self.head, hash)) {
             cx.call = self.entry.identify(attempt, &cx).await?;
         }

@@ -147,7 +147,8 @@ async fn serve_requests(
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEADERS_TIME);
     http.max_header_size(HEADERS_MAX as usize).max_buf_size(BUFFER_BYTES_MAX);
-    // A client that has closed its sending side may still wait for its answer.
+    // A client that has closed its sending side may still wait for its answer. Only its writes are
+    // refused, because the node cannot distinguish it from a client that has given up.
     http.half_close(true);
     let mut served = http.serve_connection(TokioIo::new(connection), service);
     let (mut seen, mut is_idle, mut is_stopping) = (0, false, false);

@@ -184,7 +184,8 @@ impl Served<'_> {
                 if !call.take(more) {
                     return Ok(Stop::NotPlain);
                 }
-                input.reserve_exact(more);
+                // The spare byte lets the last read find the end of the input.
+                input.reserve_exact(more + 1);
             }
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + REST_TIME);
             match timeout_at(deadline, self.connection.read_buf(input)).await {

@@ -14,7 +14,7 @@ use stator_model::error::Retry;
 use stator_model::{Error, ErrorKind};
 use stator_proto::error::to_detail;
 use stator_proto::lane::{Call, FORWARD_HELLO, FORWARDS_MAX, put_forward_reply};
-use stator_proto::operation::{decode_request, encode_answer};
+use stator_proto::operation::{Effect, decode_request, encode_answer};
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::forward_response::Result as Answered;
 use stator_server_data::context::{CallContext, Caller, Target};
@@ -50,7 +50,7 @@ impl PeerService {
         message: wire::ForwardRequest,
     ) -> wire::ForwardResponse {
         if ![0, self.node.id().0].contains(&message.leader_node_id) {
-            return Box::pin(self.relay(message)).await;
+            return Box::pin(self.relay(from, message)).await;
         }
         match message.operation() {
             wire::Operation::ReadBundle | wire::Operation::WriteBundle => {
@@ -95,9 +95,16 @@ impl PeerService {
     }
 
     /// Forwards a request for a node that cannot reach the leader.
-    async fn relay(&self, message: wire::ForwardRequest) -> wire::ForwardResponse {
+    async fn relay(&self, from: NodeId, message: wire::ForwardRequest) -> wire::ForwardResponse {
         let relayed = async {
             let _permit = self.entry.admit_decoding(message.request.len())?;
+            let timeout = Duration::from_millis(message.deadline_ms.into());
+            let cx = self.entry.context(Caller::Node(from), "relay".into(), Some(timeout));
+            let late = &self.entry.late_writes;
+            if Effect::of_operation(message.operation()) == Effect::Write && late.is_late(&cx) {
+                late.refuse(&cx).await;
+                return Ok(None);
+            }
             self.node.router.relay(message).await
         };
         match relayed.await {
@@ -117,6 +124,9 @@ impl PeerService {
         };
         let answer = async {
             if message.operation() == wire::Operation::Transaction {
+                if self.entry.late_writes.is_late(cx) {
+                    return Err(self.entry.late_writes.refuse(cx).await);
+                }
                 let call =
                     self.node.service.serve_forwarded_call(&replica, message.request.clone(), cx);
                 return Box::pin(call).await;
