@@ -32,8 +32,11 @@ pub struct Config {
     /// Safety margin for clock drift: a lease is at least this much shorter than the time for which
     /// followers refuse to vote. See also [`Config::usable_lease`].
     pub drift_margin: Duration,
-    /// Whether leaders serve strong reads under a lease. Otherwise, each strong read asks a quorum.
+    /// Whether leaders renew leases. Otherwise, each strong read asks a quorum.
     pub leases: bool,
+    /// Whether a lease that ends by the clock covers strong reads and outcomes without a change.
+    /// Otherwise it covers only eventually consistent reads.
+    pub trusts_clock: bool,
     /// Ticks after which an unanswered read index request is repeated, because raft-rs can drop
     /// requests silently.
     pub read_retry_ticks: u64,
@@ -96,6 +99,7 @@ impl Default for Config {
             election_ticks: 16,
             drift_margin: Duration::from_millis(25),
             leases: true,
+            trusts_clock: true,
             read_retry_ticks: 4,
             sleep_ticks: 60,
             entry_bytes_max: 1 << 20,

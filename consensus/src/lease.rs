@@ -10,7 +10,11 @@
 //! view.holds(ticket, clock now)?  -- the lease is still valid, and the ticket too; otherwise try again, or use a read index
 //! ```
 //!
+//! A node that does not trust its clock uses a timed lease only for eventually consistent reads.
+//! Its strong reads compare [`ReplicaView::served_term`] with the terms of the other voters.
+//!
 //! # Invariants
+//! - A replica publishes its term before it sends any message of that term.
 //! - A lease ends no later than the shortest promise of the quorum that granted it, because it
 //!   counts from before the request.
 //! - A lease is valid only after the replica has applied the read index that granted it.
@@ -23,6 +27,7 @@ use std::time::Duration;
 use stator_model::sync::RwLock;
 use stator_storage::mutation::{Mutation, planted};
 
+use crate::config::Config;
 use crate::lag::LagBound;
 use crate::types::{Configuration, NodeId};
 
@@ -33,10 +38,14 @@ pub const ROUND_TRIP_MAX: Duration = Duration::from_millis(250);
 /// The state of a replica that readers check.
 #[derive(Debug, Default)]
 pub struct ReplicaView {
-    /// When the lease ends, in nanoseconds of the monotonic clock; 0 without a lease.
+    /// When the lease for strong reads ends, in nanoseconds of the monotonic clock; 0 without one.
     until_ns: AtomicU64,
-    /// The term of the lease.
+    /// The same for eventually consistent reads.
+    eventual_until_ns: AtomicU64,
+    /// The last term that this replica has led, which is the term of the lease.
     term: AtomicU64,
+    /// Raft's current term; 0 unless the replica runs.
+    current_term: AtomicU64,
     /// Incremented before the replica's data is replaced, for example by a snapshot.
     generation: AtomicU64,
     /// Entries up to this index are visible in the engine.
@@ -110,7 +119,34 @@ impl ReplicaView {
     #[must_use]
     pub fn admits_eventual_read(&self, now_ns: u64) -> bool {
         self.lag.record_read(now_ns);
-        now_ns < self.until_ns.load(SeqCst) || self.lag.holds(now_ns, || self.applied())
+        self.has_eventual_lease(now_ns) || self.lag.holds(now_ns, || self.applied())
+    }
+
+    /// Whether this replica leads at `now_ns`, provided that its clock has not stopped.
+    #[inline]
+    #[must_use]
+    pub fn has_eventual_lease(&self, now_ns: u64) -> bool {
+        now_ns < self.eventual_until_ns.load(SeqCst)
+    }
+
+    /// The replica's term. It has neither voted nor acknowledged an entry in a later one. 0 if the
+    /// replica does not run.
+    #[must_use]
+    pub fn current_term(&self) -> u64 {
+        self.current_term.load(SeqCst)
+    }
+
+    /// The current term, if this replica leads and serves in it. Its engine then has every write
+    /// that was answered in this term or an earlier one.
+    #[must_use]
+    pub fn served_term(&self) -> Option<u64> {
+        // In this order, `serves` cannot belong to another term.
+        let term = self.term.load(SeqCst);
+        (self.serves() && self.current_term() == term).then_some(term)
+    }
+
+    pub(crate) fn set_current_term(&self, term: u64) {
+        self.current_term.store(term, SeqCst);
     }
 
     fn is_generation(&self, ticket: ReadTicket) -> bool {
@@ -213,11 +249,13 @@ pub(crate) struct Lease {
     until_ns: u64,
     is_forbidden: bool,
     enabled: bool,
+    trusts_clock: bool,
 }
 
 impl Lease {
-    pub(crate) fn new(view: Arc<ReplicaView>, length_ns: u64, enabled: bool) -> Self {
-        Self { view, length_ns, term: 0, until_ns: 0, is_forbidden: false, enabled }
+    pub(crate) fn new(view: Arc<ReplicaView>, length_ns: u64, config: &Config) -> Self {
+        let (enabled, trusts_clock) = (config.leases, config.trusts_clock);
+        Self { view, length_ns, term: 0, until_ns: 0, is_forbidden: false, enabled, trusts_clock }
     }
 
     pub(crate) fn view(&self) -> &Arc<ReplicaView> {
@@ -251,8 +289,16 @@ impl Lease {
     fn extend(&mut self, until_ns: u64) {
         if until_ns > self.until_ns {
             self.until_ns = until_ns;
-            self.view.until_ns.store(until_ns, SeqCst);
+            self.view.eventual_until_ns.store(until_ns, SeqCst);
+            if self.covers_strong_reads() {
+                self.view.until_ns.store(until_ns, SeqCst);
+            }
         }
+    }
+
+    /// The lease of an only voter needs no clock.
+    const fn covers_strong_reads(&self) -> bool {
+        self.trusts_clock || self.until_ns == u64::MAX
     }
 
     /// Forbids a lease for the rest of this term, because a transfer is about to start (R3).
@@ -265,10 +311,12 @@ impl Lease {
     pub(crate) fn end(&mut self) {
         self.until_ns = 0;
         self.view.until_ns.store(0, SeqCst);
+        self.view.eventual_until_ns.store(0, SeqCst);
     }
 
+    /// Whether the lease covers an outcome without a change (R4).
     pub(crate) fn holds(&self, now_ns: u64) -> bool {
-        now_ns < self.until_ns
+        now_ns < self.until_ns && self.covers_strong_reads()
     }
 
     /// Whether half of the lease is over, so that it should be renewed.

@@ -89,7 +89,7 @@ macro_rules! operations {
                 match operation {
                     $($(Operation::$id => Self::of_access(OperationKind::$name.access()),)?)*
                     Operation::Unspecified | Operation::Transaction | Operation::CloseTime => Self::Write,
-                    Operation::ConfirmIndex | Operation::ReadBundle => Self::Read,
+                    Operation::ConfirmIndex | Operation::ReadBundle | Operation::Terms => Self::Read,
                     Operation::WriteBundle | Operation::JoinTrigger => Self::Write,
                 }
             }
@@ -139,7 +139,7 @@ macro_rules! operations {
                     Ok(api::$name::try_from(message)?.into())
                 })?)*
                 Operation::Unspecified | Operation::Transaction | Operation::CloseTime | Operation::JoinTrigger
-                | Operation::ReadBundle | Operation::WriteBundle | Operation::ConfirmIndex => {
+                | Operation::ReadBundle | Operation::WriteBundle | Operation::ConfirmIndex | Operation::Terms => {
                     Err(unknown(operation.as_str_name()))
                 }
             }
@@ -179,7 +179,7 @@ macro_rules! operations {
                     Ok(Answer::$name(message.try_into()?))
                 })?)*
                 Operation::Unspecified | Operation::Transaction | Operation::CloseTime | Operation::JoinTrigger
-                | Operation::ReadBundle | Operation::WriteBundle | Operation::ConfirmIndex => {
+                | Operation::ReadBundle | Operation::WriteBundle | Operation::ConfirmIndex | Operation::Terms => {
                     Err(unknown(operation.as_str_name()))
                 }
             }

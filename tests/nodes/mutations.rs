@@ -81,7 +81,9 @@ async fn increment(bug: PlantedBug, world: &World) -> Result<Increment, String> 
                 world.network.close_all(leader);
                 world.network.cut((leader, follower), false);
             }
-            PlantedBug::LateWriteServed => unreachable!("it sends no write twice"),
+            PlantedBug::AskedVoterConfirmsRead | PlantedBug::LateWriteServed => {
+                unreachable!("it sends no write twice")
+            }
             PlantedBug::WriteOfReplacedLeaderSentAgain => {
                 for link in [(leader, third), (third, leader), (follower, leader)] {
                     world.network.cut(link, true);

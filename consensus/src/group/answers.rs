@@ -221,6 +221,7 @@ impl<E: Evaluator, T> Group<E, T> {
         self.lease.end();
         self.lease.view().set_leader(None);
         self.lease.view().set_serves(false);
+        self.lease.view().set_current_term(0);
         self.refuse_all(effects, &Refusal::Stopped(reason.to_owned()));
     }
 }

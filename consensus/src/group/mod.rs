@@ -196,7 +196,7 @@ impl<E: Evaluator, T> Group<E, T> {
             leading: None,
             last_broadcast_commit: 0,
             split_index: 0,
-            lease: Lease::new(view, nanos(cx.config.usable_lease()), cx.config.leases),
+            lease: Lease::new(view, nanos(cx.config.usable_lease()), cx.config),
             promise: Promise::none(timeout_ns),
             reads: ReadIndexQueue::new(cx.config.read_retry_ticks, Waiter::bytes),
             renewals: 0,
@@ -229,6 +229,7 @@ impl<E: Evaluator, T> Group<E, T> {
         } else if !fresh && !planted(Mutation::PromiseLostByRestart) {
             group.promise = Promise::new(cx.now_ns, timeout_ns);
         }
+        group.lease.view().set_current_term(group.node.raft.term);
         Ok(group)
     }
 
@@ -342,6 +343,12 @@ impl<E: Evaluator, T> Group<E, T> {
         self.request_read_index(cx);
         self.request_snapshot(cx);
         self.handle_readies(cx);
+        // Without a lease, outcomes often wait behind a request that was confirmed just now. The
+        // group's next turn may be a tick away.
+        if !cx.config.trusts_clock && self.reads.has_new_readers() && !self.reads.is_in_flight() {
+            self.request_read_index(cx);
+            self.handle_readies(cx);
+        }
         self.queue_committed(cx)?;
         if self.campaign_eagerly(cx)? {
             self.handle_readies(cx);

@@ -87,6 +87,8 @@ impl<E: Evaluator, T> Group<E, T> {
         self.append(cx, entries);
         let mut changes_vote = false;
         if let Some(state) = ready.hs() {
+            // Strong reads rely on this, so it precedes every message of a new term (R5).
+            self.lease.view().set_current_term(state.term);
             let before = self.node.store().hard_state();
             changes_vote = state.term != before.term || state.vote != before.vote;
             // A replica that forgot the end of a joint configuration would wait for the old voters,

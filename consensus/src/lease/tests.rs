@@ -1,7 +1,7 @@
 use super::*;
 
 fn lease() -> Lease {
-    Lease::new(Arc::default(), 700, true)
+    Lease::new(Arc::default(), 700, &Config::default())
 }
 
 #[test]
@@ -51,4 +51,31 @@ fn replaced_data_is_not_read() {
     assert!(lease.view().begin_unleased().is_none(), "not complete yet");
     lease.view().data_restored();
     assert!(lease.view().begin_unleased().is_some() && lease.view().begin(102).is_some());
+}
+
+#[test]
+fn without_trust_in_the_clock_a_timed_lease_covers_only_eventual_reads() {
+    let config = Config { trusts_clock: false, ..Config::default() };
+    let mut lease = Lease::new(Arc::default(), 700, &config);
+    lease.begin_term(5);
+    lease.grant(5, 100);
+    assert!(!lease.holds(101) && lease.view().begin(101).is_none());
+    assert!(lease.view().admits_eventual_read(799) && !lease.view().admits_eventual_read(800));
+    lease.grant_forever(5);
+    assert!(lease.holds(900) && lease.view().begin(900).is_some());
+    lease.end();
+    assert!(!lease.view().admits_eventual_read(101));
+}
+
+#[test]
+fn a_term_is_served_only_while_it_is_current() {
+    let mut lease = lease();
+    let view = lease.view().clone();
+    lease.begin_term(5);
+    view.set_current_term(5);
+    assert_eq!(view.served_term(), None, "the engine may lack writes of earlier terms");
+    view.set_serves(true);
+    assert_eq!(view.served_term(), Some(5));
+    view.set_current_term(6);
+    assert_eq!(view.served_term(), None);
 }

@@ -40,6 +40,19 @@ fn without_leases_a_read_asks_the_quorum() {
 }
 
 #[test]
+fn without_trust_in_the_clock_a_read_asks_the_quorum_despite_the_lease() {
+    let config = Config { trusts_clock: false, ..Config::default() };
+    let mut world = World::with_group(3, 3, config);
+    put_and_wait(&mut world, 7);
+    world.run(500 * MS);
+    assert!(world.counts.leases > 0);
+    let token = world.read(1, GROUP, 1);
+    await_result(&mut world, token, &OpResult::Value(7));
+    assert_eq!((world.counts.lease_reads, world.counts.index_reads), (0, 1));
+    heal_and_check(&mut world);
+}
+
+#[test]
 fn a_blocked_applier_delays_reads_only_for_entries_that_change_something() {
     for (keys, expected) in [
         ([INERT_KEY; 2], Some(&OpResult::Value(7))),

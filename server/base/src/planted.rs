@@ -13,6 +13,8 @@ pub enum PlantedBug {
     WriteOfReplacedLeaderSentAgain,
     /// Entry: a write is served after a pause of its node, or after its connection has closed.
     LateWriteServed,
+    /// Reads: a voter that is asked confirms the leader, even if it is silent or in a later term.
+    AskedVoterConfirmsRead,
 }
 
 #[cfg(feature = "faults")]

@@ -3,8 +3,8 @@
 //!
 //! Leases and promises use only the monotonic clock. It also advances while the machine sleeps
 //! (`CLOCK_BOOTTIME` on Linux), so that a node finds its leases expired when it wakes up. Leases
-//! are not safe on a virtual machine that stops all clocks while it is paused: set
-//! `reads = "read-index"` there.
+//! are not safe on a virtual machine that stops all clocks while it is paused, so strong reads
+//! use them only with `reads = "lease"`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -4,6 +4,7 @@
 //! lease valid? ──▶ data complete? ──▶ read the engine ──▶ same lease, same data? ──▶ answer
 //!     └─ no ─▶ a majority confirms ─┘                          └─ no ─▶ start again
 //! ```
+//! A majority confirms by the terms of its replicas, or else by a read index.
 //! An eventually consistent read skips the lease, and checks only the data. Before it reads the
 //! engine, a leader waits for the locks on the request's items (R50), and for a proposed split (R63).
 
@@ -53,6 +54,12 @@ pub trait ReadRequest {
         replica: &'a Replica,
     ) -> BoxFuture<'a, Result<(), Self::Error>>;
 
+    /// Tries to confirm the leadership without the host. Returns the replica's served term, if a
+    /// quorum has been in that term after the client sent the request.
+    fn confirm_term<'a>(&'a self, _replica: &'a Replica) -> BoxFuture<'a, Option<u64>> {
+        Box::pin(std::future::ready(None))
+    }
+
     /// Calls [`before_read`](crate::transactions::Transactions::before_read) with the ranges of the
     /// request's items. `None` if the request reads no items.
     fn await_locks<'a>(
@@ -80,6 +87,16 @@ pub enum NotRead<E> {
 #[derive(Clone, Copy)]
 struct DataTicket(GenerationTicket, ReadTicket);
 
+/// What must still hold after the engine was read.
+#[derive(Clone, Copy)]
+enum LeaderTicket {
+    Lease(ReadTicket),
+    /// The replica still serves in this confirmed term.
+    Term(u64),
+    /// The read is eventually consistent, or the replica has applied its read index.
+    Unneeded,
+}
+
 impl Replica {
     /// Runs `read` with the checks that `freshness` requires. Retries if the lease ends or the data
     /// is replaced meanwhile, up to `READ_ATTEMPTS` attempts.
@@ -101,17 +118,22 @@ impl Replica {
                 if self.data.is_released() && !request.reads_only_changes() {
                     return Err(NotRead::Elsewhere(None));
                 }
-                let mut lease = None;
-                if freshness == Freshness::Strong {
+                let leader = if freshness == Freshness::Strong {
                     // The first attempt uses the arrival time instead of reading the clock. This is
                     // safe, because the lease is checked again after the read with the current
                     // time.
                     let now_ns = if attempt == 0 { request.arrived_ns() } else { request.now_ns() };
-                    lease = self.view.begin(now_ns);
-                    if lease.is_none() {
+                    if let Some(lease) = self.view.begin(now_ns) {
+                        LeaderTicket::Lease(lease)
+                    } else if let Some(term) = request.confirm_term(self).await {
+                        LeaderTicket::Term(term)
+                    } else {
                         request.confirm_leadership(self).await.map_err(NotRead::Unconfirmed)?;
+                        LeaderTicket::Unneeded
                     }
-                }
+                } else {
+                    LeaderTicket::Unneeded
+                };
                 match self.locks.state() {
                     LockState::Unknown if freshness == Freshness::Strong => break,
                     LockState::Unknown | LockState::Free => {}
@@ -128,13 +150,17 @@ impl Replica {
                 });
                 let Some(data) = self.data_ticket() else { break };
                 let result = read().await;
-                // Check this before the lease: a deposed leader forgets its proposal only after its
-                // lease has ended.
+                // Check this before the ticket: a deposed leader forgets its proposal only after its
+                // lease and its service have ended.
                 if !self.serves_items() && !request.reads_only_changes() {
                     continue;
                 }
-                let has_lease = lease.is_none_or(|lease| self.view.holds(lease, request.now_ns()));
-                if has_lease && self.has_same_data(data) || is_unchecked {
+                let still_leads = match leader {
+                    LeaderTicket::Lease(lease) => self.view.holds(lease, request.now_ns()),
+                    LeaderTicket::Term(term) => self.view.served_term() == Some(term),
+                    LeaderTicket::Unneeded => true,
+                };
+                if still_leads && self.has_same_data(data) || is_unchecked {
                     return Ok(result);
                 }
             }

@@ -31,6 +31,7 @@ mod serve_coordination;
 mod serve_index_confirmation;
 mod serve_local;
 mod serve_pages;
+mod serve_term_checks;
 mod snapshots_send;
 mod tables;
 mod tables_completion;

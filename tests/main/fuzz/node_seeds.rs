@@ -192,6 +192,8 @@ fn peers() -> Vec<(&'static str, Vec<Call>)> {
         leader_node_id: 0,
         returns_usage: true,
         trace_parent: String::new(),
+        call: Default::default(),
+        sender_term: None,
     };
     let join = wire::JoinRequest {
         address: "127.0.0.1:2".into(),

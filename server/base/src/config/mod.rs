@@ -137,9 +137,9 @@ impl NodeConfig {
     /// [`NodeConfig::memory_plan`] and [`NodeConfig::log_budget`].
     #[must_use]
     pub fn consensus(&self) -> stator_consensus::Config {
-        let leases = self.timing.leases && self.reads == ReadMode::Lease;
+        let trusts_clock = self.reads == ReadMode::Lease;
         let within = self.memory_plan().consensus(self.timing);
-        stator_consensus::Config { leases, entry_bytes_max: self.entry_bytes_max(), ..within }
+        stator_consensus::Config { trusts_clock, entry_bytes_max: self.entry_bytes_max(), ..within }
             .within_log(self.log_budget.bytes(), IN_FLIGHT_BYTES_MIN)
     }
 

@@ -337,11 +337,11 @@ declare_settings! {
         /// items within a week.
         scrub_rate: ByteSize = GROWING_SCRUB_RATE;
 
-        /// Serve strongly consistent reads by leader lease (lease), or by asking a majority each
-        /// time (read-index)
+        /// Serve strongly consistent reads after a majority confirms the leader (read-index), or by
+        /// leader lease (lease)
         ///
-        /// Use read-index on virtual machines whose clocks stop while the machine is paused.
-        reads: ReadMode = ReadMode::Lease, value: "HOW";
+        /// A lease saves a round trip, but can return old data after a virtual machine was paused.
+        reads: ReadMode = ReadMode::ReadIndex, value: "HOW";
 
         /// Give up on a request after this time, unless the client sets a deadline
         request_timeout: Duration = Duration::from_secs(5),

@@ -87,7 +87,7 @@ fn a_file_sets_everything() {
         replace_after = "off"
         stream_retention = "1h"
         change_log_budget = "1GiB"
-        reads = "read-index"
+        reads = "lease"
         insecure = true
         rebuild_engine = true
         accept_data_loss = "c0de"
@@ -130,7 +130,7 @@ fn a_file_sets_everything() {
         replace_after: None,
         stream_retention: Duration::from_secs(3600),
         change_log_budget: ByteSize::mib(1024),
-        reads: ReadMode::ReadIndex,
+        reads: ReadMode::Lease,
         insecure: true,
         require_signed_bodies: true,
         insecure_peers: true,
@@ -402,9 +402,9 @@ fn errors_name_the_invalid_value_and_the_allowed_ones() {
 #[test]
 fn timing_is_validated_and_the_read_mode_controls_leases() {
     let mut config = NodeConfig::default();
-    assert!(config.consensus().leases);
-    config.reads = ReadMode::ReadIndex;
-    assert!(!config.consensus().leases);
+    assert!(config.consensus().leases && !config.consensus().trusts_clock);
+    config.reads = ReadMode::Lease;
+    assert!(config.consensus().trusts_clock);
     config.timing.election_ticks = 21;
     let line = config.validate().expect_err("too long").to_string();
     assert!(line.starts_with("election_ticks = 21"), "{line}");

@@ -165,7 +165,7 @@ pub mod engine_name {
 pub enum ReadMode {
     /// The leader answers alone while it holds a lease, and otherwise asks a quorum.
     Lease,
-    /// The leader asks a quorum for every read.
+    /// A quorum confirms the leader for every read. This needs no clock.
     ReadIndex,
 }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 use stator_consensus::{GroupId, NodeId};
 use stator_model::call::CallAttempt;
 use stator_model::limits::PAGE_BYTES_MAX;
+use stator_proto::peer::v1::ReplicaTerm;
 use stator_server_base::traces::Trace;
 
 pub use self::caller::Caller;
@@ -84,6 +85,8 @@ pub struct Target {
     pub group: GroupId,
     /// Whether an eventually consistent read must show the writes that the sender has answered.
     pub needs_leader: bool,
+    /// The sender's vote for a strong read. Its term is 0 if it has sent none.
+    pub sender: ReplicaTerm,
 }
 
 impl CallContext {

@@ -56,12 +56,14 @@ impl ForwardLane {
         request: &wire::ForwardRequest,
         limit: Duration,
     ) -> Result<Option<wire::ForwardResponse>, Failed> {
-        use wire::Operation::{ConfirmIndex, MergeItems, ReadBundle, Transaction, WriteBundle};
+        use wire::Operation::{
+            ConfirmIndex, MergeItems, ReadBundle, Terms, Transaction, WriteBundle,
+        };
         let operation = request.operation();
         let is_served = lane::serves(operation)
             || matches!(
                 operation,
-                Transaction | ConfirmIndex | MergeItems | ReadBundle | WriteBundle
+                Transaction | ConfirmIndex | MergeItems | ReadBundle | WriteBundle | Terms
             );
         let Some(lane) = self.get().filter(|_| is_served) else { return Ok(None) };
         match timeout(limit, lane.forward(request)).await.map_err(|_| Failed::silence())? {

@@ -19,7 +19,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use stator_catalog::records::PartitionRecord;
-use stator_consensus::{Member, NodeId};
+use stator_consensus::{GroupId, Member, NodeId};
 use stator_model::error::Applied;
 use stator_model::{Answer, Error, ErrorKind, Request};
 use stator_proto::operation::{Effect, decode_answer, encode_request};
@@ -86,7 +86,24 @@ impl Forwarded for Request {
     }
 }
 
+/// Whether the sender's term may confirm the leader. The request must only have to show the writes
+/// from before it was sent.
+const fn takes_vote(operation: wire::Operation) -> bool {
+    use wire::Operation::{BatchGetItem, ConfirmIndex, GetItem, Query, Scan};
+    matches!(operation, GetItem | BatchGetItem | Query | Scan | ConfirmIndex)
+}
+
 impl Router {
+    /// The term of this node's replica of a group, which is its vote for a strong read (R5). A node
+    /// that may have forgotten its votes has none (R34).
+    pub fn own_term(&self, group: GroupId) -> wire::ReplicaTerm {
+        let is_serving = self.peers.as_ref().is_some_and(|peers| peers.runs.is_serving());
+        let Some(replica) = self.replicas.get(group).filter(|_| is_serving) else {
+            return wire::ReplicaTerm::default();
+        };
+        wire::ReplicaTerm { replica_id: replica.spec.replica, term: replica.view.current_term() }
+    }
+
     /// Sends a request to another node that may lead its partition. With `leader_time`, it is an
     /// eventually consistent read that only the leader may serve, within that time.
     ///
@@ -162,6 +179,7 @@ impl Router {
             trace_parent: span.as_ref().map(|span| span.as_parent()).unwrap_or_default(),
             needs_leader: leader_time.is_some(),
             allows_stale: cx.allows_stale,
+            sender_term: takes_vote(operation).then(|| self.own_term(partition.group)),
             call: cx.call.map(|call| call.encode().to_vec().into()).unwrap_or_default(),
         };
         let sent = self.send_to_leader(peers, to, message, left);

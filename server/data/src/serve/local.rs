@@ -371,6 +371,10 @@ impl ReadRequest for LocalRead<'_> {
         self.service.confirm_leadership(replica, self.cx).boxed()
     }
 
+    fn confirm_term<'a>(&'a self, replica: &'a Replica) -> BoxFuture<'a, Option<u64>> {
+        self.service.confirm_term(replica, self.cx).boxed()
+    }
+
     fn reads_only_changes(&self) -> bool {
         matches!(self.items, Items::Changes | Items::EndOfChanges)
     }

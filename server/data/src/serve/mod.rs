@@ -36,6 +36,8 @@ mod search;
 mod settings;
 mod stages;
 pub mod streams;
+mod term_checks;
+mod term_rounds;
 mod transactions;
 mod triggers;
 mod upkeep;
@@ -70,6 +72,7 @@ pub use self::one_turn::in_one_turn;
 use self::records::Records;
 use self::remote_clocks::RemoteClocks;
 use self::streams::Streams;
+use self::term_rounds::TermRounds;
 use self::transactions::RecentTokens;
 use crate::catalog::state::Catalog;
 use crate::context::{CallContext, Caller};
@@ -98,6 +101,7 @@ pub struct Service {
     pub index_waits: IndexWaits,
     pub index_confirmations: IndexConfirmations,
     remote_clocks: RemoteClocks,
+    term_rounds: TermRounds,
     feeds: Arc<FeedProgress>,
     archives: Arc<Archives>,
     pub triggers: Arc<Triggers>,
@@ -170,6 +174,7 @@ impl Service {
                 index_waits,
                 index_confirmations,
                 remote_clocks: RemoteClocks::default(),
+                term_rounds: TermRounds::default(),
                 feeds: context.feeds,
                 archives: context.archives,
                 triggers: context.triggers,

@@ -217,6 +217,8 @@ async fn invalid_peer_calls_change_nothing() {
             needs_leader: round % 5 == 0,
             allows_stale: round % 7 == 0,
             trace_parent: String::new(),
+            call: Default::default(),
+            sender_term: None,
         };
         client.forward(forward).await.expect("an answer of some kind");
     }

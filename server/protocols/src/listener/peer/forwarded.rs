@@ -56,6 +56,12 @@ impl PeerService {
             wire::Operation::ReadBundle | wire::Operation::WriteBundle => {
                 self.answer_bundle(from, &message).boxed().await
             }
+            wire::Operation::Terms => {
+                response(match self.node.service.report_terms(message.request.clone()) {
+                    Ok(terms) => Answered::Answer(terms),
+                    Err(error) => Answered::Error(to_detail(&error, None)),
+                })
+            }
             _ => self.answer_here(from, &message).await,
         }
     }
@@ -81,7 +87,9 @@ impl PeerService {
         cx.call = CallAttempt::decode(&message.call);
         cx.allows_stale = message.allows_stale;
         let needs_leader = message.needs_leader;
-        cx.target = message.target.map(|it| Target { group: GroupId(it.group), needs_leader });
+        let sender = message.sender_term.unwrap_or_default();
+        cx.target =
+            message.target.map(|it| Target { group: GroupId(it.group), needs_leader, sender });
         let room = cx.page_room();
         let result = self.serve_here(message, &cx).await;
         let scanned_bytes = room.saturating_sub(cx.page_room());
