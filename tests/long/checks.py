@@ -44,6 +44,7 @@ PROBES = {
     "user-namespaces": "unshare --map-root-user --net true",
     "chromium": 'command -v "${CHROMIUM:-chromium}"',
     "aws-cli-2": 'command -v "${AWS:-micromamba}"',
+    "golang-github-aws-aws-sdk-go-v2-dev": "ls /usr/share/gocode/src/github.com/aws/aws-sdk-go-v2",
     "rust-std-aarch64": (
         'ls "${RUST_STD:-$(rustc --print sysroot)}/lib/rustlib/aarch64-unknown-linux-gnu"'
     ),
@@ -218,6 +219,13 @@ CLIENTS = [
         "the SDK for Rust uses a node",
         f"{ON_SIGNED_NODE} cargo test --locked --manifest-path tests/long/sdks/rust/Cargo.toml "
         "--target-dir target/sdk-rust",
+    ),
+    sdk(
+        "once",
+        "the calls of four SDKs take effect once, with a faulty proxy and faulty nodes",
+        "python3 tests/long/once/check.py",
+        installs="boto3 aws-sdk-js",
+        needs="go golang-github-aws-aws-sdk-go-v2-dev",
     ),
     sdk(
         "electrodb",

@@ -21,6 +21,7 @@ NAMED_FILES = {
 STARTED_BY_OTHERS = {
     "console/console_setup_test.js",
     "kubernetes/__main__.py",
+    "once/caller.py",
     "tools/preset_test.js",
     "tools/services_test.py",
 }

@@ -86,6 +86,9 @@ class Cluster:
         """Adds the other hosts."""
         self._start(self.hosts[FOUNDERS:], "--join", stator.PROGRAM)
 
+    def restart(self, founder: Host) -> None:
+        self._start([founder], "--initial-nodes", stator.PROGRAM)
+
     def _start(self, hosts: list[Host], flag: str, program: Path) -> None:
         founders = ",".join(host.address for host in self.hosts[:FOUNDERS])
         for host in hosts:
@@ -133,7 +136,7 @@ class Cluster:
                 self.run(split)
                 host.kill()
                 continue_working()
-                self._start([host], "--initial-nodes", stator.PROGRAM)
+                self.restart(host)
                 found = self.run(f"{split} --wait")["partitions"]
                 assert found == count, f"{found} partitions instead of {count}"
             continue_working()
