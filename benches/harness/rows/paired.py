@@ -1,9 +1,10 @@
-"""Two builds of `stator` in turns. Each build runs its own commands."""
+"""Two builds of `stator` in turns. Each build runs its own commands, except over HTTP."""
 
 import contextlib
 import tempfile
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -43,12 +44,13 @@ DEPLOYMENTS: dict[str, tuple[str, Deployment]] = {
 }
 
 
-def two_builds(deployment: Deployment, lab: Lab, _rows: set[str], folder: Path) -> None:
+def two_builds(name: str, lab: Lab, _rows: set[str], folder: Path) -> None:
     """Records the mean of the turns for each round.
 
     Each round has new data, and the builds alternate in loading it first, so use an even number of
     rounds. The turns take one second.
     """
+    _, deployment = DEPLOYMENTS[name]
     # The first workload of each table fills it.
     fillers = {table_of(it): it for it in reversed(lab.workloads)}.values()
     for number in range(lab.rounds):
@@ -57,6 +59,9 @@ def two_builds(deployment: Deployment, lab: Lab, _rows: set[str], folder: Path) 
             # The build that loads last serves about 4% fewer gets.
             for build, program in alternate([(OLD, lab.old), (NEW, lab.program)], number):
                 benches[build] = stack.enter_context(deployment(program, Path(data, build)))
+                # The load generator stands in for an SDK, so both builds get the same requests.
+                if name.startswith("http"):
+                    benches[build] = replace(benches[build], program=lab.program)
                 for workload in fillers:
                     benches[build].fill(lab.records, workload)
             wait_until_idle()
@@ -86,12 +91,12 @@ def load_and_dump(lab: Lab, _rows: set[str], folder: Path) -> None:
 
 EXPERIMENTS = [
     Experiment(
-        partial(two_builds, deployment),
+        partial(two_builds, name),
         {f"paired-{name}": f"Gets and puts beside the old build, {how}."},
         [Target(f"paired-{name}", "*", NEW, OLD, 0.97, 1.2)],
         {"rounds": 6},
     )
-    for name, (how, deployment) in DEPLOYMENTS.items()
+    for name, (how, _) in DEPLOYMENTS.items()
 ] + [
     Experiment(
         load_and_dump,

@@ -3,6 +3,7 @@
 import http.client
 import json
 import ssl
+import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Self
@@ -21,6 +22,16 @@ DYNAMODB_HEADERS = {
 
 # A request of DynamoDB's API: a document, or its JSON if that is encoded already.
 Request = Mapping[str, Any] | bytes
+
+
+def dynamodb_headers(operation: str, call_id: str, attempt: int = 1) -> dict[str, str]:
+    """Returns the headers of a request, which name its call and its attempt as those of SDKs do."""
+    service = "DynamoDBStreams" if operation in STREAM_OPERATIONS else "DynamoDB"
+    return DYNAMODB_HEADERS | {
+        "X-Amz-Target": f"{service}_20120810.{operation}",
+        "amz-sdk-invocation-id": call_id,
+        "amz-sdk-request": f"attempt={attempt}; max=3",
+    }
 
 
 class NoAnswer(Failure):
@@ -80,8 +91,7 @@ class Client:
 
     def ask(self, operation: str, request: Request) -> Answer:
         """Sends a request of DynamoDB's API. Returns the answer, whatever its status."""
-        service = "DynamoDBStreams" if operation in STREAM_OPERATIONS else "DynamoDB"
-        headers = DYNAMODB_HEADERS | {"X-Amz-Target": f"{service}_20120810.{operation}"}
+        headers = dynamodb_headers(operation, str(uuid.uuid4()))
         body = request if isinstance(request, bytes) else json.dumps(request).encode()
         return self.request("POST", "/", body, headers)
 

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use stator_cli_base::output::Failure;
+use stator_cli_base::random_token;
 use stator_client::{AccessKey, AttributeValue, ErrorKind, Item, KeyType};
 use stator_machine::socket::{Dialer, Socket};
 use stator_proto::json::TypedItem;
@@ -40,7 +41,7 @@ pub(super) const JSON: &str = "application/x-amz-json-1.0";
 const CREDENTIALS: &str = "AWS4-HMAC-SHA256 Credential=bench/20260101/us-east-1/dynamodb/aws4_request, \
     SignedHeaders=host, Signature=0";
 /// The space that is reserved for a request's line and headers.
-const HEAD_BYTES: usize = 512;
+const HEAD_BYTES: usize = 640;
 /// How long a new table may take to accept requests.
 const ACTIVE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -375,6 +376,9 @@ impl DynamodbCaller {
         };
         let mut request: Vec<u8> = Vec::with_capacity(HEAD_BYTES + body.len());
         write!(request, "POST / HTTP/1.1\r\nhost: {host}\r\ncontent-type: {JSON}\r\n")?;
+        // As in an SDK, each call has a random id. No call is repeated.
+        write!(request, "amz-sdk-invocation-id: {}\r\n", random_token())?;
+        request.extend_from_slice(b"amz-sdk-request: attempt=1; max=1\r\n");
         write!(request, "x-amz-target: {target}\r\nx-amz-date: {time}\r\nauthorization: ")?;
         request.extend_from_slice(&authorization);
         write!(request, "\r\ncontent-length: {}\r\n\r\n", body.len())?;
