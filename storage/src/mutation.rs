@@ -198,6 +198,8 @@ mutations! {
     CancelledWithoutToken,
     /// R53: a commit does not store its token.
     TokenNotStored,
+    /// R53: a prepare does not look the token up.
+    PrepareIgnoresToken,
     /// R53: a new leader trusts its filter, which lacks the tokens of earlier leaders.
     FilterTrustedEarly,
     /// R54: the replicas of a deleted table are removed without closing its partitions.

@@ -161,10 +161,10 @@ impl ConditionCheck {
 #[non_exhaustive]
 pub struct TransactWriteItemsAnswer {
     /// The sizes of the item collections by table, if requested, for tables with local indexes.
-    /// Empty if an earlier request with the same token has applied the transaction.
+    /// Empty for a replay.
     pub item_collection_metrics: BTreeMap<String, Vec<ItemCollectionMetrics>>,
-    /// Whether an earlier request with the same token has applied the transaction. The consumed
-    /// capacity is then that of reading the items.
+    /// Whether an earlier request with the same token, or of the same call, has applied the
+    /// transaction. The consumed capacity is then that of reading the items.
     pub is_replay: bool,
 }
 

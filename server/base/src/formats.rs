@@ -41,5 +41,7 @@ pub const WITH_REMNANTS: u32 = 9;
 pub const WITH_STORED_SCOPE: u32 = 9;
 /// The format from which partitions and records remember the calls that wrote them (R92).
 pub const WITH_CALL_IDS: u32 = 9;
+/// The format from which all partitions of a transaction look up its token, and each table keeps it (R53).
+pub const WITH_SHARED_TOKENS: u32 = 9;
 /// The format from which leaders ask other nodes for their terms, to confirm strong reads (R5).
 pub const WITH_TERM_CHECKS: u32 = 9;

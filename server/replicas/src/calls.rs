@@ -9,6 +9,8 @@
 //! Once the fence is applied, each earlier attempt is in the engine or will never write. The first
 //! search only saves most retries their fence.
 
+mod transaction;
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -121,7 +121,7 @@ impl Cluster {
         };
         let (service, place) = (&self.nodes[0].inner.service, self.leader("other").await.2);
         let (prepare, cx) =
-            (Call::Prepare(Some(owner), work), service.background_context(PATIENCE));
+            (Call::Prepare(Some(owner), work, None), service.background_context(PATIENCE));
         match service.call_leader(&place, &prepare, &cx).await {
             Ok(Some(Reply::Prepared(results, _))) => assert!(results.iter().all(Result::is_ok)),
             other => panic!("{other:?}"),
@@ -134,8 +134,7 @@ impl Cluster {
         let ((node, home, _), (_, _, other)) =
             (self.leader("home").await, self.leader("other").await);
         let (attempt, places, part) = (running.attempt(), vec![other], Part::default());
-        let commit =
-            Commit { attempt, token: None, tokens_from_ms: 0, is_prepared: true, places, part };
+        let commit = Commit { places, ..Commit::new(attempt, part) };
         let request = PartitionRequest::Transaction(Box::new(Step::Commit(commit)));
         let cx = node.inner.service.background_context(PATIENCE);
         let outcome = node.inner.service.submit(&home, request, cx.deadline_ns).await;
@@ -393,7 +392,7 @@ async fn items_that_are_read_take_memory_until_they_are_answered() {
     }
     let schema = new_table("other").key_schema;
     let keys = [Key::of_key_attributes(&schema, &key("a")).expect("a key").bytes().clone()];
-    let read = Call::Prepare(None, Work::Reads(keys.into()));
+    let read = Call::Prepare(None, Work::Reads(keys.into()), None);
     for service in cluster.nodes.iter().map(|node| &node.inner.service) {
         let (cx, mut replies) = (service.background_context(PATIENCE), Vec::new());
         let refusal = loop {

@@ -215,19 +215,12 @@ async fn a_read_waits_for_locked_items() {
     let actions = vec![TransactAction::from(put(1, "new"))].into();
     let work = Work::Writes { actions, prepared: None, is_metered: false, with_collections: false };
     let place = Place { table_id: songs.spec.table_id, table_name: "songs".into(), hash: 0 };
-    let locked = service.call_leader(&place, &Call::Prepare(Some(owner), work), &cx).await;
+    let locked = service.call_leader(&place, &Call::Prepare(Some(owner), work, None), &cx).await;
     assert!(matches!(locked, Ok(Some(Reply::Prepared(..)))), "{locked:?}");
     assert_unconfirmed(&node).await;
 
     // The coordinator commits, and does not release the lock.
-    let commit = Commit {
-        attempt: running.attempt(),
-        token: None,
-        tokens_from_ms: 0,
-        is_prepared: true,
-        places: vec![place],
-        part: Part::default(),
-    };
+    let commit = Commit { places: vec![place], ..Commit::new(running.attempt(), Part::default()) };
     let commit = PartitionRequest::Transaction(Box::new(Step::Commit(commit)));
     assert!(matches!(service.submit_here(&home, commit, &cx).await, Attempt::Done(Ok(_))));
     drop(running);

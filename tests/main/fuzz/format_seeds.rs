@@ -350,5 +350,5 @@ fn answers(encoded: &EncodedItem) -> Vec<Seed> {
 fn lock(item: &EncodedItem) -> Lock {
     let attempt = AttemptId { table_id: 3, hash: 7, term: 2, serial: 9 };
     let owner = Owner { attempt, table_name: "music".into(), begun_ms: 1000 };
-    Lock { owner, prepared: 1000 << 16, intent: Intent::Write(Some(item.clone())) }
+    Lock { owner, prepared: 1000 << 16, intent: Intent::Write(Some(item.clone())), token: None }
 }

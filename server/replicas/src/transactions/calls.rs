@@ -9,8 +9,9 @@ use stator_model::api::TransactAction;
 use stator_model::error::Applied;
 use stator_model::key::Key;
 use stator_model::schema::KeySchema;
+use stator_storage::partition::calls::CallTicket;
 use stator_storage::partition::transactions::{
-    Action, AttemptId, Effect, Fate, Owner, Part, Place, Token,
+    Action, AttemptId, Effect, Fate, Owner, Part, Place, SharedToken, Token,
 };
 
 /// What a transaction does in one partition.
@@ -97,6 +98,35 @@ pub struct Transaction {
     pub home: Share,
     pub others: Vec<Share>,
     pub token: Option<Token>,
+    /// Whether all partitions look the token up, and each table keeps it (R53). Nodes of format 8
+    /// know a token only under the first item.
+    pub is_token_shared: bool,
+}
+
+impl Transaction {
+    pub(crate) const fn identity(&self, ticket: Option<CallTicket>) -> Identity<'_> {
+        Identity { token: self.token.as_ref(), is_token_shared: self.is_token_shared, ticket }
+    }
+
+    /// Whether a share stores the token, because it is the first one of a further table.
+    pub(super) fn keeps_token(&self, share: &Share) -> bool {
+        let table_id = share.place.table_id;
+        let is_first = || {
+            let first = self.others.iter().find(|it| it.place.table_id == table_id);
+            first.is_some_and(|first| std::ptr::eq(first, share))
+        };
+        self.is_token_shared && table_id != self.home.place.table_id && is_first()
+    }
+}
+
+/// The means by which a commit recognizes the other copies of its request.
+#[derive(Clone, Copy, Debug)]
+pub struct Identity<'a> {
+    pub token: Option<&'a Token>,
+    /// As in [`Transaction`].
+    pub is_token_shared: bool,
+    /// The attempt of the client's call, if that has an id.
+    pub ticket: Option<CallTicket>,
 }
 
 /// A call to the leader of a partition.
@@ -104,8 +134,9 @@ pub struct Transaction {
 pub enum Call {
     /// Coordinate a transaction whose home this is.
     Run(Transaction),
-    /// Evaluate the work. With an owner, also lock its items, unless an action fails.
-    Prepare(Option<Owner>, Work),
+    /// Evaluate the work. With an owner, also lock its items, unless an action fails. If the token
+    /// has committed before, the reply is [`Verdict::Replayed`].
+    Prepare(Option<Owner>, Work, Option<SharedToken>),
     /// Release the locks of an attempt. With a commit time, write their images.
     Finish(AttemptId, Option<u64>),
     /// Tell what has become of an attempt whose home this is.
@@ -123,7 +154,7 @@ pub enum Verdict {
     /// The results of each share, the home's first. The transaction has committed unless one is an
     /// error.
     Evaluated(Vec<Results>),
-    /// The transaction with this token had committed before.
+    /// The transaction with this token, or of this call, had committed before.
     Replayed,
 }
 

@@ -5,7 +5,7 @@
 //!   begins (R49).
 //! - Locks are released as aborted only if the commit was certainly not applied. After an uncertain
 //!   commit, their partitions ask (R48).
-//! - A transaction is cancelled only after its token was looked up (R53).
+//! - A transaction is cancelled only after its token and its fence were looked up (R53, R93).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +15,16 @@ use stator_model::backoff::Backoff;
 use stator_model::error::{Applied, Retry};
 use stator_model::{Error, ErrorKind};
 use stator_storage::mutation::{Mutation, planted};
+use stator_storage::partition::calls::CallTicket;
+use stator_storage::partition::evaluator::overtaken;
 use stator_storage::partition::transactions::{
-    AttemptId, Commit, Effect, NotBegun, Owner, Part, Place, Step, StepOutcome,
+    AttemptId, Commit, Effect, NotBegun, Owner, Part, Place, SharedToken, Step, StepOutcome,
 };
 
 use super::waiting::Waiter;
 use super::{
-    Call, Failure, Reply, Results, Share, TOKEN_LIFE, Transaction, TransactionEvent, Transactions,
-    Verdict, Work, is_conflict,
+    Call, Failure, Reply, Results, Share, Transaction, TransactionEvent, Transactions, Verdict,
+    Work, is_conflict,
 };
 use crate::Replica;
 
@@ -52,6 +54,7 @@ struct Attempt<'a> {
     node: &'a Transactions,
     replica: &'a Replica,
     transaction: &'a Transaction,
+    ticket: Option<CallTicket>,
     owner: Owner,
     deadline_ns: u64,
     /// The shares that were asked to lock their items.
@@ -61,28 +64,31 @@ struct Attempt<'a> {
 }
 
 impl Transactions {
-    pub(super) async fn run(
+    pub(crate) async fn run(
         &self,
         replica: &Arc<Replica>,
         transaction: &Transaction,
+        ticket: Option<CallTicket>,
         deadline_ns: u64,
     ) -> Result<Verdict, Failure> {
         if transaction.others.is_empty() {
             let part = transaction.home.work.prepare(&replica.spec.key_schema)?;
-            let token = transaction.token.as_ref();
-            if let Some(verdict) = self.run_in_one_step(replica, part, token, deadline_ns).await? {
+            let identity = transaction.identity(ticket);
+            if let Some(verdict) =
+                self.run_in_one_step(replica, part, identity, deadline_ns).await?
+            {
                 return Ok(verdict);
             }
         }
         let verdict = match self.read_twice(replica, transaction, deadline_ns).await? {
             Some(results) => Verdict::Evaluated(results),
-            None => self.run_attempts(replica, transaction, deadline_ns).await?,
+            None => self.run_attempts(replica, transaction, ticket, deadline_ns).await?,
         };
         self.record(&verdict);
         Ok(verdict)
     }
 
-    pub(super) fn record(&self, verdict: &Verdict) {
+    pub(crate) fn record(&self, verdict: &Verdict) {
         self.service.record(match verdict {
             Verdict::Replayed => TransactionEvent::Replayed,
             Verdict::Evaluated(all) if errors(all).next().is_none() => TransactionEvent::Committed,
@@ -113,7 +119,8 @@ impl Transactions {
                 if std::ptr::eq(share, home) {
                     return Ok(self.prepare(replica, None, &work, deadline_ns).await?.results);
                 }
-                Ok(self.send_prepare(&share.place, None, work, deadline_ns).await?.0)
+                let read = self.send_prepare(&share.place, None, work, None, deadline_ns).await?;
+                Ok(read.ok_or_else(Failure::unexpected)?.0)
             });
             match join_all(reads).await.into_iter().collect::<Result<Vec<_>, Failure>>() {
                 Ok(round) if errors(&round).next().is_none() => rounds.push(round),
@@ -132,10 +139,13 @@ impl Transactions {
         &self,
         replica: &Arc<Replica>,
         transaction: &Transaction,
+        ticket: Option<CallTicket>,
         deadline_ns: u64,
     ) -> Result<Verdict, Failure> {
         let Place { table_id, table_name, hash } = &transaction.home.place;
-        let token = transaction.token.as_ref().map(|token| token.text.clone());
+        // After its fence, a retry must run: the request that is in progress cannot commit any more.
+        let has_fence = ticket.is_some_and(|ticket| ticket.fence.is_some());
+        let token = transaction.token.as_ref().filter(|_| !has_fence).map(|it| it.text.clone());
         let mut running =
             replica.locks.begin(*table_id, *hash, token).map_err(|why| match why {
                 NotBegun::NotLeading => Failure::NotHere(replica.view.leader()),
@@ -149,7 +159,7 @@ impl Transactions {
             let owner = Owner { attempt: id, table_name: table_name.clone(), begun_ms };
             let (node, prepared, time) = (self, Vec::new(), 0);
             let mut attempt =
-                Attempt { node, replica, transaction, owner, deadline_ns, prepared, time };
+                Attempt { node, replica, transaction, ticket, owner, deadline_ns, prepared, time };
             let end = attempt.run().await;
             let locked = attempt.prepared.iter().map(|share| share.place.clone()).collect();
             let (result, time) = match end {
@@ -219,25 +229,28 @@ impl Transactions {
         }
     }
 
+    /// Returns the results and their commit time, or `None` if the token has committed before.
     async fn send_prepare(
         &self,
         to: &Place,
         owner: Option<Owner>,
         work: Work,
+        token: Option<SharedToken>,
         deadline_ns: u64,
-    ) -> Result<(Results, u64), Failure> {
+    ) -> Result<Option<(Results, u64)>, Failure> {
         let count = work.count();
         if planted(Mutation::PrepareSentTwice) {
-            let call =
-                self.service.call(to, Call::Prepare(owner.clone(), work.clone()), deadline_ns);
+            let prepare = Call::Prepare(owner.clone(), work.clone(), token.clone());
+            let call = self.service.call(to, prepare, deadline_ns);
             if let Some(Ok(Reply::Prepared(results, time))) =
                 self.runtime.timeout(Duration::from_millis(10), call).await
             {
-                return Ok((results, time));
+                return Ok(Some((results, time)));
             }
         }
-        match self.service.call(to, Call::Prepare(owner, work), deadline_ns).await? {
-            Reply::Prepared(results, time) if results.len() == count => Ok((results, time)),
+        match self.service.call(to, Call::Prepare(owner, work, token), deadline_ns).await? {
+            Reply::Prepared(results, time) if results.len() == count => Ok(Some((results, time))),
+            Reply::Verdict(Verdict::Replayed) => Ok(None),
             _ => Err(Failure::unexpected()),
         }
     }
@@ -255,16 +268,22 @@ impl Attempt<'_> {
         // A partition without a leader must leave time to look the token up, and to unlock.
         let prepared_ns = node.well_before(deadline_ns, Duration::MAX);
         self.prepared.extend(others);
-        let prepares = others.iter().map(|Share { place, work, .. }| {
-            node.send_prepare(place, Some(self.owner.clone()), work.clone(), prepared_ns)
+        let prepares = others.iter().map(|share| {
+            let (owner, token) = (Some(self.owner.clone()), self.token_for(share));
+            node.send_prepare(&share.place, owner, share.work.clone(), token, prepared_ns)
         });
-        let mut results = vec![Vec::new()];
-        for prepared in join_all(prepares).await {
-            match prepared {
-                Ok((prepared, time)) => {
+        let (replies, mut results) = (join_all(prepares).await, vec![Vec::new()]);
+        // The token counts, whatever has failed elsewhere.
+        if replies.iter().any(|reply| matches!(reply, Ok(None))) {
+            return End::Aborted(Ok(Verdict::Replayed));
+        }
+        for reply in replies {
+            match reply {
+                Ok(Some((prepared, time))) => {
                     results.push(prepared);
                     self.time = self.time.max(time);
                 }
+                Ok(None) => {}
                 Err(failure) => return self.abort(Err(failure)).await,
             }
         }
@@ -305,25 +324,33 @@ impl Attempt<'_> {
         }
     }
 
+    /// The token that the prepare of a share carries.
+    fn token_for(&self, share: &Share) -> Option<SharedToken> {
+        let token = self.transaction.token.as_ref().filter(|_| self.transaction.is_token_shared)?;
+        let (from_ms, is_kept) = (self.node.tokens_from_ms(), self.transaction.keeps_token(share));
+        Some(SharedToken { token: token.clone(), from_ms, is_kept })
+    }
+
     /// Submits the commit with the home's actions. Without the results of the other shares, it
-    /// only looks the token up.
+    /// only looks up the token and the fence.
     async fn commit(&self, part: Part, others: Option<&[Results]>) -> Result<StepOutcome, Failure> {
         let is_prepared = others.is_some();
         let Self { node, replica, transaction, deadline_ns, .. } = *self;
-        let writing = self.prepared.iter().filter(|share| is_prepared && share.work.writes());
+        let writing = self
+            .prepared
+            .iter()
+            .filter(|share| is_prepared && (share.work.writes() || transaction.keeps_token(share)));
         let time = if planted(Mutation::OwnCommitTime) { 0 } else { part.time.max(self.time) };
         if let Some(shares) = others.filter(|_| part.is_metered) {
             let effects = shares.iter().flatten().flatten();
             let units = effects.map(|effect| effect.usage.read_units_of_write()).collect();
             replica.locks.set_read_units(self.owner.attempt, units);
         }
+        let identity = transaction.identity(self.ticket);
         let commit = Commit {
-            attempt: self.owner.attempt,
-            token: transaction.token.clone(),
-            tokens_from_ms: node.service.older_than(TOKEN_LIFE).unwrap_or_default(),
             is_prepared,
             places: writing.flat_map(|share| share.places()).collect(),
-            part: Part { time, ..part },
+            ..node.commit_of(self.owner.attempt, identity, Part { time, ..part })
         };
         let waiter = match self.prepared.is_empty() {
             true => Waiter::PATIENT,
@@ -333,10 +360,12 @@ impl Attempt<'_> {
     }
 
     /// Ends an attempt that has not committed because of these results. They may only be the
-    /// effect of an earlier request with the same token.
+    /// effect of another request with the same token, or of the same call.
     async fn abort(&self, why: Result<Vec<Results>, Failure>) -> End {
-        if self.transaction.token.is_some() && !planted(Mutation::CancelledWithoutToken) {
-            match self.commit(Part::default(), None).await {
+        let may_have_copies = self.transaction.token.is_some() || self.ticket.is_some();
+        if may_have_copies && !planted(Mutation::CancelledWithoutToken) {
+            let own = self.node.part(self.replica, &self.transaction.home.work).unwrap_or_default();
+            match self.commit(own, None).await {
                 Ok(StepOutcome::NotCommitted) => {}
                 other => return self.refusal(other),
             }
@@ -354,6 +383,7 @@ impl Attempt<'_> {
         End::Aborted(match outcome {
             Ok(StepOutcome::Replayed) => Ok(Verdict::Replayed),
             Ok(StepOutcome::TokenReused) => Err(Error::token_mismatch().into()),
+            Ok(StepOutcome::Overtaken) => Err(overtaken().into()),
             Ok(StepOutcome::Moved) => Err(Failure::Gone),
             Ok(StepOutcome::NotCommitted) => Err(Failure::NotHere(self.replica.view.leader())),
             Ok(_) => return End::Uncertain(Failure::unexpected()),

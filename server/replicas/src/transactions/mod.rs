@@ -29,10 +29,10 @@ use futures::future::BoxFuture;
 use stator_model::Error;
 use stator_model::limits::TRANSACTION_TOKEN_MS;
 use stator_storage::mutation::{Mutation, planted};
-use stator_storage::partition::transactions::{Place, Step, StepOutcome};
+use stator_storage::partition::transactions::{AttemptId, Commit, Part, Place, Step, StepOutcome};
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
-pub use self::calls::{Call, Failure, Reply, Results, Share, Transaction, Verdict, Work};
+pub use self::calls::{Call, Failure, Identity, Reply, Results, Share, Transaction, Verdict, Work};
 use crate::Replica;
 use crate::runtime::Runtime;
 
@@ -78,7 +78,7 @@ pub enum TransactionEvent {
     Cancelled,
     /// A transaction was cancelled, or a write refused, because of a lock.
     Conflict,
-    /// A token has shown that the transaction had committed before.
+    /// A token or the record of a call has shown that the transaction had committed before.
     Replayed,
     /// An attempt was aborted, and another one follows.
     Retried,
@@ -110,11 +110,14 @@ impl Transactions {
     ) -> Result<Reply, Failure> {
         match call {
             Call::Run(transaction) => {
-                self.run(replica, &transaction, deadline_ns).await.map(Reply::Verdict)
+                self.run(replica, &transaction, None, deadline_ns).await.map(Reply::Verdict)
             }
-            Call::Prepare(owner, work) => {
-                let part = self.prepare(replica, owner, &work, deadline_ns).await?;
-                Ok(Reply::Prepared(part.results, part.time))
+            Call::Prepare(owner, work, token) => {
+                let part = Part { token: token.map(Box::new), ..self.part(replica, &work)? };
+                Ok(match self.prepare_part(replica, owner, part, deadline_ns).await? {
+                    Some(part) => Reply::Prepared(part.results, part.time),
+                    None => Reply::Verdict(Verdict::Replayed),
+                })
             }
             Call::Finish(attempt, time) => {
                 self.finish(replica, attempt, time, deadline_ns).await.map(|()| Reply::Finished)
@@ -147,8 +150,8 @@ impl Transactions {
         is_done().await
     }
 
-    /// Submits a step that has no actions, and so meets no lock.
-    async fn step(
+    /// Submits a step that evaluates no actions, and so meets no lock.
+    pub(crate) async fn step(
         &self,
         replica: &Replica,
         step: Step,
@@ -159,6 +162,27 @@ impl Transactions {
             PartitionOutcome::Transaction(outcome) => Ok(outcome),
             _ => Err(Failure::unexpected()),
         }
+    }
+
+    /// The commit of the home's actions, without locks in other partitions.
+    pub(crate) fn commit_of(
+        &self,
+        attempt: AttemptId,
+        identity: Identity<'_>,
+        part: Part,
+    ) -> Commit {
+        Commit {
+            token: identity.token.cloned(),
+            is_token_shared: identity.is_token_shared,
+            tokens_from_ms: self.tokens_from_ms(),
+            ticket: identity.ticket,
+            ..Commit::new(attempt, part)
+        }
+    }
+
+    /// Tokens from before this wall time have expired.
+    fn tokens_from_ms(&self) -> u64 {
+        self.service.older_than(TOKEN_LIFE).unwrap_or_default()
     }
 
     fn now_ns(&self) -> u64 {

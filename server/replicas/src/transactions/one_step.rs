@@ -4,10 +4,11 @@
 use stator_model::Error;
 use stator_model::limits::LOGGED_WRITE_BYTES_MAX;
 use stator_storage::key::item_key;
-use stator_storage::partition::transactions::{AttemptId, Commit, Part, Step, StepOutcome, Token};
+use stator_storage::partition::evaluator::overtaken;
+use stator_storage::partition::transactions::{AttemptId, Part, Step, StepOutcome};
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
-use super::{Failure, TOKEN_LIFE, Transactions, Verdict};
+use super::{Failure, Identity, Transactions, Verdict};
 use crate::Replica;
 
 impl Transactions {
@@ -20,7 +21,7 @@ impl Transactions {
         &self,
         replica: &Replica,
         part: Part,
-        token: Option<&Token>,
+        identity: Identity<'_>,
         deadline_ns: u64,
     ) -> Result<Option<Verdict>, Failure> {
         let Some(first) = part.actions.first() else { return Ok(None) };
@@ -28,19 +29,13 @@ impl Transactions {
         let items = part.actions.iter().map(|action| item_key(table_id, &action.write.key));
         let puts = part.actions.iter().filter_map(|action| action.write.leaves()?);
         if puts.map(|item| item.as_bytes().len()).sum::<usize>() > LOGGED_WRITE_BYTES_MAX
-            || !replica.locks.is_free(items, token.map(|token| &token.text))
+            || !replica.locks.is_free(items, identity.token.map(|token| &token.text))
         {
             return Ok(None);
         }
         let attempt = AttemptId::one_step(table_id, first.write.key.hash());
-        let commit = Commit {
-            attempt,
-            token: token.cloned(),
-            tokens_from_ms: self.service.older_than(TOKEN_LIFE).unwrap_or_default(),
-            is_prepared: true,
-            places: Vec::new(),
-            part: Part { agreed_ms: self.service.agreed_ms(), ..part },
-        };
+        let part = Part { agreed_ms: self.service.agreed_ms(), ..part };
+        let commit = self.commit_of(attempt, identity, part);
         let request = PartitionRequest::Transaction(Box::new(Step::Commit(commit)));
         let outcome = match self.submit(replica, request, deadline_ns).await? {
             PartitionOutcome::Transaction(outcome) => outcome,
@@ -52,6 +47,7 @@ impl Transactions {
             StepOutcome::Replayed => Verdict::Replayed,
             StepOutcome::TooLarge => return Ok(None),
             StepOutcome::TokenReused => return Err(Error::token_mismatch().into()),
+            StepOutcome::Overtaken => return Err(overtaken().into()),
             StepOutcome::Moved => return Err(Failure::Gone),
             _ => return Err(Failure::unexpected()),
         };

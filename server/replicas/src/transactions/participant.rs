@@ -10,7 +10,7 @@ use super::{Failure, Transactions, Work};
 use crate::Replica;
 
 impl Transactions {
-    pub(super) fn part(&self, replica: &Replica, work: &Work) -> Result<Part, Failure> {
+    pub(crate) fn part(&self, replica: &Replica, work: &Work) -> Result<Part, Failure> {
         Ok(Part { agreed_ms: self.service.agreed_ms(), ..work.prepare(&replica.spec.key_schema)? })
     }
 
@@ -23,7 +23,18 @@ impl Transactions {
         work: &Work,
         deadline_ns: u64,
     ) -> Result<Part, Failure> {
-        let mut part = self.part(replica, work)?;
+        let part = self.part(replica, work)?;
+        self.prepare_part(replica, owner, part, deadline_ns).await?.ok_or_else(Failure::unexpected)
+    }
+
+    /// Like [`Transactions::prepare`]. Returns `None` if the part's token has committed before.
+    pub(super) async fn prepare_part(
+        &self,
+        replica: &Replica,
+        owner: Option<Owner>,
+        mut part: Part,
+        deadline_ns: u64,
+    ) -> Result<Option<Part>, Failure> {
         let waiter = owner.as_ref().map_or(Waiter::IMPATIENT, Waiter::holding_locks);
         while !part.remaining().is_empty() {
             let has_begun = !part.results.is_empty();
@@ -34,6 +45,8 @@ impl Transactions {
                 Err(Failure::NotHere(_)) if has_begun => {
                     return Err(Error::uncertain("The partition's leader has changed").into());
                 }
+                Ok(StepOutcome::Replayed) => return Ok(None),
+                Ok(StepOutcome::TokenReused) => return Err(Error::token_mismatch().into()),
                 Ok(StepOutcome::Moved) => return Err(Failure::Gone),
                 Ok(StepOutcome::Crowded) => {
                     let what =
@@ -45,7 +58,7 @@ impl Transactions {
                 Err(failure) => return Err(failure),
             };
         }
-        Ok(part)
+        Ok(Some(part))
     }
 
     /// Releases all locks of an attempt. With a commit time, writes their images. It can be

@@ -14,7 +14,7 @@ pub mod tokens;
 
 pub use lock_table::{Claim, LockState, LockTable, NotBegun, Obstacles, Running, Waiting};
 pub use records::{AttemptId, CommitRecord, Intent, Lock, Owner, Place};
-pub use steps::{Action, Commit, Effect, Fate, Part, Step, StepOutcome, Token};
+pub use steps::{Action, Commit, Effect, Fate, Part, SharedToken, Step, StepOutcome, Token};
 pub(in crate::partition) use token_filter::TokenFilter;
 
 #[cfg(test)]

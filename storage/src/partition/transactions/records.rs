@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! lock     format 1 · home: place · term 8 · serial 8 · begun 8 · commit time of the prepare 8
-//!          · intent 1 (1 check, 2 put, 3 delete) · [item] · crc32
+//!          · [4 · length 4 · token · fingerprint 16] · intent 1 (1 check, 2 put, 3 delete) · [item] · crc32
 //! commit   format 1 · commit time 8 · places to the end · crc32
 //! token    format 1 · fingerprint 16 · wall clock 8 · [read units 1 for each action] · crc32
 //! summary  format 1 · commit time 8 · closed 1 · [token bound 8, unless it is unknown and last]
@@ -17,6 +17,7 @@ use bytes::{Buf, BufMut, Bytes};
 use stator_model::EncodedItem;
 use stator_model::limits::TABLE_NAME_BYTES_MAX;
 
+use super::steps::Token;
 use crate::engine::{Direction, KeyRange, Reader};
 use crate::error::{Error, Result};
 use crate::key::EngineKey;
@@ -26,6 +27,9 @@ use crate::partition::cursor::{self, Cursor, KeyedRecord};
 
 /// The format that is written, and the newest one that can be read.
 pub const FORMAT: u8 = 1;
+
+/// Precedes the token of a lock. No intent has this number.
+const LOCK_TOKEN: u8 = 4;
 
 /// Names the partition of a table that contains a hash.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,6 +94,8 @@ pub struct Lock {
     pub prepared: u64,
     /// What a commit does to the item.
     pub intent: Intent,
+    /// The token that a commit stores under the item's hash (R53).
+    pub token: Option<Token>,
 }
 
 /// The home's record that an attempt has committed. It stays until all locks are gone (R48).
@@ -97,11 +103,11 @@ pub struct Lock {
 pub struct CommitRecord {
     /// The commit time of the transaction.
     pub time: u64,
-    /// Where the attempt has locked items to write them.
+    /// Where the attempt has locked items to write them, or to leave its token.
     pub places: Vec<Place>,
 }
 
-/// The home's record that the transaction with a token has committed (R53).
+/// The record that the transaction with a token has committed (R53).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TokenRecord {
     /// The hash of the request.
@@ -252,6 +258,11 @@ impl Record for Lock {
         for number in [attempt.term, attempt.serial, begun_ms, self.prepared] {
             out.put_u64(number);
         }
+        if let Some(token) = &self.token {
+            out.put_u8(LOCK_TOKEN);
+            cursor::put_long(out, &token.text);
+            out.put_u128(token.fingerprint);
+        }
         match &self.intent {
             Intent::Check => out.put_u8(1),
             Intent::Write(Some(item)) => {
@@ -268,13 +279,19 @@ impl Record for Lock {
         let attempt = AttemptId { table_id, hash, term: cursor.u64()?, serial: cursor.u64()? };
         let owner = Owner { attempt, table_name, begun_ms: cursor.u64()? };
         let prepared = cursor.u64()?;
-        let intent = match cursor.u8()? {
+        let (mut kind, mut token) = (cursor.u8()?, None);
+        if kind == LOCK_TOKEN {
+            let text = cursor.long()?;
+            let fingerprint = cursor.bytes(size_of::<u128>())?.try_get_u128().ok()?;
+            (kind, token) = (cursor.u8()?, Some(Token { text, fingerprint }));
+        }
+        let intent = match kind {
             1 => Intent::Check,
             2 => Intent::Write(Some(EncodedItem::from_bytes(cursor.bytes(cursor.len())?))),
             3 => Intent::Write(None),
             _ => return None,
         };
-        cursor.is_empty().then_some(Self { owner, prepared, intent })
+        cursor.is_empty().then_some(Self { owner, prepared, intent, token })
     }
 }
 

@@ -11,6 +11,7 @@ use stator_model::write::{self, PreparedWrite};
 use stator_model::{EncodedItem, Error};
 
 use super::records::{AttemptId, Owner, Place};
+use crate::partition::calls::CallTicket;
 
 /// What a transaction does with one item.
 #[derive(Clone, Debug, PartialEq)]
@@ -82,6 +83,8 @@ pub struct Part {
     pub agreed_ms: Option<u64>,
     /// The highest commit time of the transaction's steps so far.
     pub time: u64,
+    /// The token that a prepare looks up. Boxed, because every outcome has the size of a part.
+    pub token: Option<Box<SharedToken>>,
 }
 
 impl Part {
@@ -120,6 +123,17 @@ pub struct Token {
     pub fingerprint: u128,
 }
 
+/// The token of a transaction, as its prepares carry it (R53).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SharedToken {
+    /// The token, which the prepare looks up under the hash of each item.
+    pub token: Token,
+    /// Tokens from before this wall time have expired.
+    pub from_ms: u64,
+    /// Whether the partition stores the token too, with the first item, if the attempt commits.
+    pub is_kept: bool,
+}
+
 /// The last step of an attempt, at its home.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Commit {
@@ -127,14 +141,35 @@ pub struct Commit {
     pub attempt: AttemptId,
     /// The token, which is looked up first.
     pub token: Option<Token>,
+    /// Whether the token is looked up under the hash of each item, and not only under the attempt's.
+    pub is_token_shared: bool,
     /// Tokens from before this wall time have expired.
     pub tokens_from_ms: u64,
-    /// Whether all prepares have succeeded. If not, only the token is looked up.
+    /// The attempt of the client's call. Its fence and its record belong to the first item.
+    pub ticket: Option<CallTicket>,
+    /// Whether all prepares have succeeded. If not, only the token and the fence are looked up.
     pub is_prepared: bool,
-    /// Where the attempt has locked items to write them.
+    /// Where the attempt has locked items to write them, or to leave its token.
     pub places: Vec<Place>,
     /// The home's own actions.
     pub part: Part,
+}
+
+impl Commit {
+    /// The commit of these actions, without a token, a call or locks.
+    #[must_use]
+    pub const fn new(attempt: AttemptId, part: Part) -> Self {
+        Self {
+            attempt,
+            token: None,
+            is_token_shared: false,
+            tokens_from_ms: 0,
+            ticket: None,
+            is_prepared: true,
+            places: Vec::new(),
+            part,
+        }
+    }
 }
 
 /// A request of a transaction to a partition's leader.
@@ -163,8 +198,12 @@ impl Step {
     #[must_use]
     pub fn actions(&self) -> &[Action] {
         match self {
-            Self::Prepare(_, part) | Self::Commit(Commit { part, .. }) => part.remaining(),
-            Self::Finish(..) | Self::Ask(_) | Self::Forget(..) | Self::Close => &[],
+            Self::Prepare(_, part) | Self::Commit(Commit { is_prepared: true, part, .. }) => {
+                part.remaining()
+            }
+            Self::Commit(_) | Self::Finish(..) | Self::Ask(_) | Self::Forget(..) | Self::Close => {
+                &[]
+            }
         }
     }
 
@@ -218,6 +257,8 @@ pub enum StepOutcome {
     Replayed,
     /// The token belongs to another request.
     TokenReused,
+    /// A later attempt of the call has set its fence. Nothing was done.
+    Overtaken,
     /// The commit was not tried, because a prepare has failed or the attempt does not run.
     NotCommitted,
     /// The partition does not have one of the items, or is closed. Nothing was done.

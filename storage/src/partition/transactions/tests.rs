@@ -1,6 +1,7 @@
 //! Tests of the steps of transactions in one partition, and of their records.
 
 mod claims;
+mod retries;
 mod splits;
 mod token_records;
 
@@ -33,7 +34,7 @@ fn part(writes: impl IntoIterator<Item = PreparedWrite>) -> Part {
 }
 
 fn commit(attempt: AttemptId, part: Part) -> Commit {
-    Commit { attempt, token: None, tokens_from_ms: 0, is_prepared: true, places: Vec::new(), part }
+    Commit::new(attempt, part)
 }
 
 fn large(s: i64) -> PreparedWrite {
@@ -331,10 +332,11 @@ proptest! {
         let owner = Owner { attempt, table_name: name.into(), begun_ms: wall_ms };
         let item = |bytes: Vec<u8>| EncodedItem::from_bytes(Bytes::from(bytes));
         let intent = image.map_or(Intent::Check, |image| Intent::Write(image.map(item)));
+        let token = serial.is_multiple_of(2).then(|| Token { text: "t".into(), fingerprint: term.into() });
         let all = survives(&CommitRecord { time, places: vec![owner.home(); places] })
-            && survives(&Lock { owner, prepared: time, intent })
+            && survives(&Lock { owner, prepared: time, intent, token })
             && survives(&StoredToken { record: TokenRecord { fingerprint: hash.into(), wall_ms }, read_units: vec![3; places].into() })
-            && survives(&Summary { commit_time: time, tokens_until_ms: term, is_closed: places == 0, call_gap: calls::CallGap { losses: places as u64, until_ms: 0 } });
+            && survives(&Summary { commit_time: time, tokens_until_ms: term, is_closed: places == 0, call_gap: crate::partition::calls::CallGap { losses: places as u64, until_ms: 0 } });
         prop_assert!(all);
     }
 

@@ -54,6 +54,7 @@ mod merge;
 mod request;
 mod seal;
 mod split;
+mod tokens;
 mod transactions;
 mod upkeep;
 mod usage;
@@ -291,7 +292,10 @@ impl Evaluator for PartitionEvaluator {
             });
         }
         if let Some((key, owner)) = self.blocking_lock(&request) {
-            let outcome = PartitionOutcome::Locked { request: Box::new(request), key, owner };
+            let outcome = match self.find_token_of_blocked(&request)? {
+                Some(outcome) => PartitionOutcome::Transaction(outcome),
+                None => PartitionOutcome::Locked { request: Box::new(request), key, owner },
+            };
             return Ok(Evaluated { outcome, rests_on: self.newest_index() });
         }
         let filled = draft.payload.len();

@@ -139,7 +139,7 @@ impl TransactionService for Endpoint {
         Box::pin(async move {
             let (node, mut prepared) = (self.node, None);
             match call {
-                Call::Prepare(Some(ref owner), _) => prepared = Some(owner.home()),
+                Call::Prepare(Some(ref owner), ..) => prepared = Some(owner.home()),
                 Call::Finish(attempt, Some(_))
                     if self.world.with(move |world| world.disturb_finish(node, attempt)).await =>
                 {
@@ -147,7 +147,7 @@ impl TransactionService for Endpoint {
                 }
                 _ => {}
             }
-            let is_unlocked_read = matches!(call, Call::Prepare(None, _));
+            let is_unlocked_read = matches!(call, Call::Prepare(None, ..));
             if is_unlocked_read {
                 self.world.delay(World::draw_read_delay).await;
             }

@@ -166,7 +166,14 @@ impl Service {
                 {
                     tokio::time::sleep(pause).await;
                 }
-                self.transactions()?.serve(replica, call, cx.deadline_ns).await
+                match (call, cx.call) {
+                    (Call::Run(run), Some(attempt)) => {
+                        let calls = self.calls()?;
+                        let verdict = calls.run_transaction(replica, &run, attempt, cx.deadline_ns);
+                        verdict.await.map(Reply::Verdict)
+                    }
+                    (call, _) => self.transactions()?.serve(replica, call, cx.deadline_ns).await,
+                }
             };
             let served = served.await;
             if let Some((trace, begun_ns)) = traced {

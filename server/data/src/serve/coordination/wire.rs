@@ -10,7 +10,9 @@ use stator_proto::peer::v1::TransactionReplyKind as Kind;
 use stator_proto::peer::v1::transaction_call::Call as Sent;
 use stator_replicas::transactions::{Call, Reply, Results, Share, Transaction, Verdict, Work};
 use stator_storage::partition::evaluator::too_much_read;
-use stator_storage::partition::transactions::{AttemptId, Effect, Fate, Owner, Place, Token};
+use stator_storage::partition::transactions::{
+    AttemptId, Effect, Fate, Owner, Place, SharedToken, Token,
+};
 
 use super::ReplyWithUnits;
 use crate::context::{usage_from_wire, usage_to_wire};
@@ -20,17 +22,29 @@ const ITEM_BYTES_MAX: usize = 16 << 20;
 
 pub(super) fn encode_call(call: &Call) -> Bytes {
     let call = match call {
-        Call::Run(Transaction { home, others, token }) => Sent::Run(wire::RunCall {
-            home: Some(share_to_wire(home)),
-            others: others.iter().map(share_to_wire).collect(),
-            token: token.as_ref().map(|token| token.text.clone()),
-            fingerprint: token.iter().flat_map(|token| token.fingerprint.to_be_bytes()).collect(),
-        }),
-        Call::Prepare(owner, work) => Sent::Prepare(wire::PrepareCall {
+        Call::Run(Transaction { home, others, token, is_token_shared }) => {
+            Sent::Run(wire::RunCall {
+                home: Some(share_to_wire(home)),
+                others: others.iter().map(share_to_wire).collect(),
+                token: token.as_ref().map(|token| token.text.clone()),
+                fingerprint: token
+                    .iter()
+                    .flat_map(|token| token.fingerprint.to_be_bytes())
+                    .collect(),
+                is_token_shared: *is_token_shared,
+            })
+        }
+        Call::Prepare(owner, work, token) => Sent::Prepare(wire::PrepareCall {
             attempt: owner.as_ref().map(|owner| attempt_to_wire(owner.attempt)),
             home_table_name: owner.as_ref().map(|it| it.table_name.to_string()).unwrap_or_default(),
             begun_ms: owner.as_ref().map_or(0, |owner| owner.begun_ms),
             work: Some(work_to_wire(work)),
+            token: token.as_ref().map(|shared| wire::SharedToken {
+                text: shared.token.text.clone(),
+                fingerprint: shared.token.fingerprint.to_be_bytes().into_iter().collect(),
+                from_ms: shared.from_ms,
+                is_kept: shared.is_kept,
+            }),
         }),
         Call::Finish(attempt, time) => {
             Sent::Finish(wire::FinishCall { attempt: Some(attempt_to_wire(*attempt)), time: *time })
@@ -49,27 +63,41 @@ pub(super) fn decode_call(bytes: Bytes) -> Result<Call> {
 
 fn call_from_wire(call: Sent) -> Option<Call> {
     Some(match call {
-        Sent::Run(wire::RunCall { home, others, token, fingerprint }) => Call::Run(Transaction {
-            home: share_from_wire(home?)?,
-            others: others.into_iter().map(share_from_wire).collect::<Option<_>>()?,
-            token: match token {
-                Some(text) => {
-                    let fingerprint = u128::from_be_bytes(fingerprint[..].try_into().ok()?);
-                    Some(Token { text, fingerprint })
-                }
-                None => None,
-            },
-        }),
-        Sent::Prepare(wire::PrepareCall { attempt, home_table_name, begun_ms, work }) => {
+        Sent::Run(wire::RunCall { home, others, token, fingerprint, is_token_shared }) => {
+            Call::Run(Transaction {
+                home: share_from_wire(home?)?,
+                others: others.into_iter().map(share_from_wire).collect::<Option<_>>()?,
+                token: match token {
+                    Some(text) => Some(token_from_wire(text, &fingerprint)?),
+                    None => None,
+                },
+                is_token_shared,
+            })
+        }
+        Sent::Prepare(wire::PrepareCall { attempt, home_table_name, begun_ms, work, token }) => {
             let table_name = table_name(home_table_name)?;
             let owner =
                 |attempt| Owner { attempt: attempt_from_wire(attempt), table_name, begun_ms };
-            Call::Prepare(attempt.map(owner), work_from_wire(work?)?)
+            let token = match token {
+                Some(wire::SharedToken { text, fingerprint, from_ms, is_kept }) => {
+                    Some(SharedToken {
+                        token: token_from_wire(text, &fingerprint)?,
+                        from_ms,
+                        is_kept,
+                    })
+                }
+                None => None,
+            };
+            Call::Prepare(attempt.map(owner), work_from_wire(work?)?, token)
         }
         Sent::Finish(call) => Call::Finish(attempt_from_wire(call.attempt?), call.time),
         Sent::Ask(attempt) => Call::Ask(attempt_from_wire(attempt)),
         Sent::Close(_) => Call::Close,
     })
+}
+
+fn token_from_wire(text: Bytes, fingerprint: &[u8]) -> Option<Token> {
+    Some(Token { text, fingerprint: u128::from_be_bytes(fingerprint.try_into().ok()?) })
 }
 
 /// A record with a longer name could not be read again.

@@ -101,6 +101,7 @@ impl Service {
             }
             Outcome::Outdated => return Ok(None),
             Outcome::Replayed(units) => {
+                self.metrics.recognized_retry();
                 self.meter_replay(&items, units, cx).await;
                 return Ok(Some(TransactWriteItemsAnswer::of_replay()));
             }

@@ -6,10 +6,13 @@ use std::sync::Arc;
 
 use stator_consensus::GroupId;
 use stator_model::Result;
+use stator_model::call::CallAttempt;
 use stator_replicas::Replica;
 use stator_replicas::transactions::{
-    Call, Failure, Reply, Results, Share, Transaction, Verdict, Work,
+    Call, Failure, Identity, Reply, Results, Share, Transaction, Verdict, Work,
 };
+use stator_server_base::formats::WITH_SHARED_TOKENS;
+use stator_storage::partition::calls::CallTicket;
 use stator_storage::partition::transactions::{Action, Part, Place, Token, tokens};
 
 use super::check::Planned;
@@ -21,8 +24,8 @@ use crate::serve::Service;
 pub(super) enum Outcome {
     /// The result of each item, in the order of the request.
     Evaluated(Results),
-    /// The transaction with this token had committed before. Its record may have the read units of
-    /// each item, in the order of the request.
+    /// The transaction had committed before. Its token may have the read units of each item, in the
+    /// order of the request.
     Replayed(Option<Vec<u8>>),
     /// A table has changed, and nothing was written.
     Outdated,
@@ -37,15 +40,20 @@ impl Service {
         token: Option<&Token>,
         cx: &CallContext,
     ) -> Result<Option<Outcome>> {
-        // Only the long way waits for merges.
+        // Only the long way searches for earlier attempts, and waits for merges.
+        if cx.call.is_some_and(CallAttempt::is_retry) {
+            return Ok(None);
+        }
         let replica = self.only_replica(items).filter(|it| !self.admission.limits_writes(it));
         let Some(replica) = replica else { return Ok(None) };
         let actions = items.iter_mut().map(|item| item.prepared.take());
         let Some(actions) = actions.collect() else { return Ok(None) };
         let part = Part { actions, is_metered: cx.is_metered(), ..Part::default() };
         let traced = cx.trace.as_ref().map(|trace| (trace, self.clock.monotonic_ns()));
+        let is_token_shared = token.is_some() && self.shares_tokens();
+        let identity = Identity { token, is_token_shared, ticket: cx.call.map(CallTicket::first) };
         let verdict =
-            self.transactions()?.run_in_one_step(&replica, part, token, cx.deadline_ns).await;
+            self.transactions()?.run_in_one_step(&replica, part, identity, cx.deadline_ns).await;
         if let Some((trace, begun_ns)) = traced {
             trace.stage("transaction", begun_ns, self.clock.monotonic_ns());
         }
@@ -62,6 +70,10 @@ impl Service {
             Ok(None) | Err(Failure::NotHere(_) | Failure::Gone) => Ok(None),
             Err(Failure::Error(error)) => Err(error),
         }
+    }
+
+    fn shares_tokens(&self) -> bool {
+        self.catalog.written_format() >= WITH_SHARED_TOKENS
     }
 
     /// The replica that has all items, if it leads.
@@ -90,7 +102,9 @@ impl Service {
         });
         let Some(home) = shares.next() else { return Ok(Outcome::Evaluated(Vec::new())) };
         let place = home.place.clone();
-        let call = Call::Run(Transaction { home, others: shares.collect(), token });
+        let is_token_shared = token.is_some() && self.shares_tokens();
+        let call =
+            Call::Run(Transaction { home, others: shares.collect(), token, is_token_shared });
         let (reply, units) = self.call_with_units(&place, &call, cx).await?;
         match reply {
             Some(Reply::Verdict(Verdict::Evaluated(results))) => {

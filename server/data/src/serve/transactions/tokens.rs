@@ -1,7 +1,7 @@
 //! Identifies the request behind a token, and remembers the tokens that this node has served.
 //!
-//! The home of a transaction stores its token (R53), but a request with another first item has
-//! another home. This memory notices that as long as the requests reach the same node.
+//! A transaction stores its token with its first item (R53), so a request without that item can miss
+//! it. This memory notices such a reuse as long as the requests reach the same node.
 
 use std::collections::HashMap;
 

@@ -233,11 +233,11 @@ impl PartitionEvaluator {
     }
 
     /// Fences from before this wall time have expired.
-    fn fences_from_ms(&self, draft: &Draft) -> u64 {
+    pub(super) fn fences_from_ms(&self, draft: &Draft) -> u64 {
         (self.agreed_time(draft) >> WALL_SHIFT).saturating_sub(TRANSACTION_TOKEN_MS)
     }
 
-    fn wall_ms_of_calls(&self, draft: &Draft) -> u64 {
+    pub(super) fn wall_ms_of_calls(&self, draft: &Draft) -> u64 {
         match self.agreed_time(draft) >> WALL_SHIFT {
             0 => draft.wall_ms.max(self.state.transactions.commit_time >> WALL_SHIFT),
             agreed_ms => agreed_ms,

@@ -121,6 +121,10 @@ impl PartitionEvaluator {
             PartitionRequest::Write(_) if planted(Mutation::WriteIgnoresLock) => return None,
             PartitionRequest::Transaction(step) => match &**step {
                 Step::Prepare(owner, _) => owner.is_none(),
+                // The lock of a check may belong to a copy that has missed this token (R53).
+                Step::Commit(commit) if commit.is_token_shared && !commit.places.is_empty() => {
+                    false
+                }
                 step => step.actions().iter().all(|action| action.is_check),
             },
             _ => false,

@@ -13,13 +13,14 @@ use super::item_changes::PartitionState;
 use crate::engine::Isolation;
 use crate::error::Result;
 use crate::item::WALL_SHIFT;
-use crate::key::{EngineKey, item_key};
+use crate::key::{hash_in, item_key};
 use crate::machine::Draft;
 use crate::mutation::{Mutation, planted};
+use crate::partition::calls::KeptAnswer;
 use crate::partition::entry;
-use crate::partition::transactions::records::{StoredToken, Summary, TokenRecord};
+use crate::partition::transactions::records::Summary;
 use crate::partition::transactions::{
-    AttemptId, Commit, CommitRecord, Fate, Intent, Lock, Owner, Part, Step, StepOutcome,
+    AttemptId, Commit, CommitRecord, Fate, Intent, Lock, Owner, Part, Step, StepOutcome, Token,
 };
 
 /// About the most bytes of a record, besides the names of tables and the image of a lock.
@@ -38,11 +39,23 @@ const TOKEN_BOUND_STEP_MS: u64 = 10_000;
 const FORGOTTEN_BY_COMMIT: usize = 4;
 const FORGOTTEN_AT_ONCE: usize = 64;
 
+/// The token that the next lock of a part contains. Only the lock of the first item has one.
+fn kept_token(part: &Part) -> Option<&Token> {
+    let shared = part.token.as_deref()?;
+    (shared.is_kept && part.results.is_empty()).then_some(&shared.token)
+}
+
+/// The most bytes that a token adds to an entry.
+fn token_bytes(token: &Token) -> usize {
+    RECORD_BYTES + token.text.len()
+}
+
 impl PartitionEvaluator {
     pub(super) fn step_weight(&self, step: &Step) -> usize {
         let own = match step {
             Step::Commit(commit) => {
                 let places = commit.places.iter().map(|place| 16 + place.table_name.len());
+                // A commit stores either its token or its call.
                 let records = 2 + FORGOTTEN_BY_COMMIT + usize::from(commit.part.is_metered);
                 records * RECORD_BYTES + places.sum::<usize>()
             }
@@ -51,7 +64,8 @@ impl PartitionEvaluator {
                 FORGOTTEN_AT_ONCE * RECORD_BYTES / 2 + keys.sum::<usize>()
             }
             Step::Finish(..) => FINISH_WEIGHT_BYTES,
-            Step::Prepare(..) | Step::Ask(_) | Step::Close => RECORD_BYTES,
+            Step::Prepare(_, part) => RECORD_BYTES + kept_token(part).map_or(0, token_bytes),
+            Step::Ask(_) | Step::Close => RECORD_BYTES,
         };
         let actions = step.actions().iter().map(|action| self.write_weight(&action.write));
         own + actions.sum::<usize>().min(self.image_budget_max)
@@ -94,12 +108,16 @@ impl PartitionEvaluator {
         mut part: Part,
         draft: &mut Draft,
     ) -> Result<StepOutcome> {
+        if let Some(outcome) = self.find_token_of_prepare(&part)? {
+            return Ok(outcome);
+        }
         if owner.is_some() && self.state.transactions.is_closed {
             return Ok(StepOutcome::Moved);
         }
         if owner.is_some() && self.ledger.table.is_crowded() {
             return Ok(StepOutcome::Crowded);
         }
+        let mut token = kept_token(&part).cloned();
         if let Some(Owner { begun_ms, .. }) = owner {
             let table_id = self.spec.table_id;
             part.give_way(|key| self.ledger.table.is_claimed(item_key(table_id, key), *begun_ms));
@@ -118,7 +136,8 @@ impl PartitionEvaluator {
         if let Some(owner) = owner.filter(|_| !part.has_failed() && !intents.is_empty()) {
             part.time = self.next_commit_time(&part);
             for (key, intent) in intents {
-                let lock = Lock { owner: owner.clone(), prepared: part.time, intent };
+                let lock =
+                    Lock { owner: owner.clone(), prepared: part.time, intent, token: token.take() };
                 self.set_lock(key, Some(lock), draft);
             }
             self.advance_commit_time(part.time, draft);
@@ -127,19 +146,19 @@ impl PartitionEvaluator {
     }
 
     fn commit(&mut self, commit: Commit, draft: &mut Draft) -> Result<StepOutcome> {
-        let Commit { attempt, token, tokens_from_ms, is_prepared, places, mut part } = commit;
-        let AttemptId { table_id, hash, .. } = attempt;
-        let token = token.map(|it| {
-            (EngineKey::Token { table_id, hash, text: it.text }.encode(), it.fingerprint)
-        });
-        if let Some((key, fingerprint)) = &token
-            && let Some(known) = self.live_token(key, tokens_from_ms)?
-        {
-            let is_same = known.fingerprint == *fingerprint;
-            return Ok(if is_same { StepOutcome::Replayed } else { StepOutcome::TokenReused });
+        if let Some(outcome) = self.find_token_of_commit(&commit)? {
+            return Ok(outcome);
         }
+        let Commit {
+            attempt, token, tokens_from_ms, ticket, is_prepared, places, mut part, ..
+        } = commit;
         if self.state.transactions.is_closed {
             return Ok(StepOutcome::Moved);
+        }
+        if let Some((ticket, first)) = ticket.zip(part.actions.first())
+            && self.is_overtaken(ticket, &first.write.key, draft)?
+        {
+            return Ok(StepOutcome::Overtaken);
         }
         // Read before the next check, because the units are dropped when the attempt stops running.
         let read_units = part.is_metered.then(|| self.ledger.table.read_units(attempt));
@@ -172,21 +191,26 @@ impl PartitionEvaluator {
         if writes.len() > 1 && self.engine.isolation() == Isolation::Gets {
             self.ledger.table.land(writes.iter().map(|(key, ..)| key.clone()), draft.index);
         }
+        let filled = draft.payload.len();
         for (key, old, image) in writes {
             self.write_image(key, &old, (image, part.time), draft)?;
         }
         if !places.is_empty() {
             self.set_commit(attempt, Some(CommitRecord { time: part.time, places }), draft);
         }
-        if let Some((key, fingerprint)) = token.filter(|_| !planted(Mutation::TokenNotStored)) {
+        // A token makes the record of the call needless.
+        if let Some((ticket, first)) = ticket.zip(part.actions.first())
+            && token.is_none()
+            && draft.payload.len() > filled
+        {
+            self.record_call(ticket, &first.write.key, &KeptAnswer::default(), draft);
+        }
+        if let Some(token) = token.filter(|_| !planted(Mutation::TokenNotStored)) {
             let wall_ms = part.agreed_ms.unwrap_or(draft.wall_ms.max(part.time >> WALL_SHIFT));
-            self.known.tokens.add(&key, wall_ms, tokens_from_ms);
             let own = part.results.iter().flatten().map(|it| it.usage.read_units_of_write());
             let read_units =
                 read_units.map(|others| own.chain(others).collect()).unwrap_or_default();
-            let record = TokenRecord { fingerprint, wall_ms };
-            self.set_token(key, Some(StoredToken { record, read_units }), draft);
-            self.advance_token_bound(wall_ms, draft);
+            self.store_token((attempt.hash, &token), (wall_ms, tokens_from_ms), read_units, draft);
         }
         self.forget_commits(FORGOTTEN_BY_COMMIT, draft);
         if is_shared || lag_ms >= CLOCK_LAG_MS {
@@ -213,7 +237,8 @@ impl PartitionEvaluator {
                 }
                 _ => None,
             };
-            let is_first = bytes == 0;
+            let (is_first, token) = (bytes == 0, lock.token.as_ref().filter(|_| time.is_some()));
+            bytes += token.map_or(0, token_bytes);
             bytes += match &write {
                 Some((old, new)) => self.written_bytes(&key, [old.image.as_ref(), new.as_ref()])?,
                 None => entry::WRITE_BYTES + key.len(),
@@ -223,6 +248,10 @@ impl PartitionEvaluator {
             }
             if let Some(((old, image), time)) = write.zip(time) {
                 self.write_image(key.clone(), &old, (image, time), draft)?;
+            }
+            if let Some((hash, token)) = hash_in(&key).zip(token) {
+                let times = (self.wall_ms_of_calls(draft), self.fences_from_ms(draft));
+                self.store_token((hash, token), times, Bytes::new(), draft);
             }
             self.set_lock(key, None, draft);
             self.advance_commit_time(time.unwrap_or_default(), draft);

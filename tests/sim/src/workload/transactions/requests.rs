@@ -144,7 +144,7 @@ impl<'a> Shares<'a> {
         });
         let token = token.map(|it| Token { text: it.to_string().into(), fingerprint: it.into() });
         let home = shares.next().expect("a transaction has an item");
-        Transaction { home, others: shares.collect(), token }
+        Transaction { home, others: shares.collect(), token, is_token_shared: false }
     }
 
     /// Pairs the results of all shares with their items.
