@@ -12,7 +12,7 @@
 //! | the controller's passes | `splits`, `moves`, `reconcile` |
 //! | copies of the catalog | `follow`, `mirror`, `saved` |
 //! | plans | `placement`, `rules`, `schedules`, `reports` |
-//! | operations of features | `truncation`, `sweep`, `remnants`, `security`, `index_updates`, `options` |
+//! | operations of features | `truncation`, `sweep`, `remnants`, `security`, `index_updates`, `options`, `calls` |
 //! | reads and writes | `client`, `requests` |
 //! | records | `partitions`, `nodes`, `records` |
 //! | parts of records | `stored_options`, `labels`, `settings`, `archives`, `indexes`, `regions`, `triggers` |
@@ -25,6 +25,8 @@
 #![allow(missing_docs, reason = "most of its names say it all")]
 
 pub mod archives;
+#[doc(hidden)]
+pub mod calls;
 pub mod client;
 mod fields;
 #[doc(hidden)]

@@ -6,6 +6,7 @@
 //! |---|---|---|---|
 //! | `cluster` | `cluster` | the cluster's id, format version, election and lease times, and initial nodes | the first node that finds none |
 //! | `counter` | `table`, `node` | the last assigned id | the node that needs an id, with an atomic increment |
+//! | `counter` | `calls` | the last note of a [call](crate::calls), from format 9 | CreateBackup, DeleteBackup |
 //! | `table` | the table's name | [`TableRecord`] | CreateTable, UpdateTable, DeleteTable, the controller |
 //! | `index` | `TABLE:INDEX` | a [`TableRecord`] for the entries of a global [index](crate::indexes) | UpdateTable, the controller |
 //! | `index` | `TABLE#TABLE_ID` | a [`TableRecord`] for the [remnant](crate::remnants) of a deleted table, from format 9 | the controller |

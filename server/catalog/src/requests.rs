@@ -76,6 +76,15 @@ pub fn change(from: &TableRecord, to: &TableRecord) -> UpdateItem {
     }
 }
 
+/// Adds an attribute to a request that has no update yet, or ends with its `SET` clause.
+pub(crate) fn set(request: &mut UpdateItem, name: &str, value: AttributeValue) {
+    let update = request.update_expression.get_or_insert_default();
+    let start = if update.is_empty() { "SET" } else { "," };
+    update.push_str(&format!("{start} #{name} = :{name}"));
+    request.expression_attribute_names.insert(format!("#{name}"), name.to_owned());
+    request.expression_attribute_values.insert(format!(":{name}"), value);
+}
+
 /// Sets or removes a table's own number of copies. The condition fails if the name belongs to
 /// another table.
 pub fn set_table_copies(table: &TableRecord, copies: Option<u8>) -> UpdateItem {

@@ -7,14 +7,14 @@
 use stator_model::api::UpdateItem;
 use stator_model::error::ErrorCode;
 use stator_model::schema::{IndexStatus, TableStatus};
-use stator_model::{AttributeValue, Error, ErrorKind, Result};
+use stator_model::{Error, ErrorKind, Result};
 
 use crate::client::{CatalogClient, CatalogTransport};
 use crate::fields::number;
 use crate::indexes::IndexRecord;
 use crate::options::index_splits;
 use crate::records::{Lineage, PartitionRecord, TableRecord, Truncation, partitions_to_value};
-use crate::requests::{self, held};
+use crate::requests::{self, held, set};
 use crate::settings::SettingsRecord;
 
 pub fn has_backup_in_progress(table: &TableRecord) -> bool {
@@ -100,13 +100,6 @@ fn successor_settings(table: &TableRecord) -> SettingsRecord {
     let kept = old.indexes.iter().filter(|it| it.status != IndexStatus::Deleting);
     let indexes: Vec<_> = kept.map(|it| IndexRecord::new(it.index.clone(), time_ms)).collect();
     if indexes.is_empty() { new } else { new.with_indexes(indexes) }
-}
-
-/// Adds an attribute to a request that ends with its `SET` clause.
-fn set(request: &mut UpdateItem, name: &str, value: AttributeValue) {
-    request.update_expression.get_or_insert_default().push_str(&format!(", #{name} = :{name}"));
-    request.expression_attribute_names.insert(format!("#{name}"), name.to_owned());
-    request.expression_attribute_values.insert(format!(":{name}"), value);
 }
 
 #[cfg(test)]

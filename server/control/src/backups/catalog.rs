@@ -93,6 +93,15 @@ impl BackupCatalog {
         self.service.records(cx).store_document(&record.document()?).await
     }
 
+    /// Like [`Self::write`], for the write that decides a client's operation. It carries the call.
+    pub(super) async fn write_in_call<T: Record>(
+        &self,
+        record: &Stored<T>,
+        cx: &CallContext,
+    ) -> Result<bool> {
+        self.service.records.client_in_call(cx).store_document(&record.document()?).await
+    }
+
     /// Deletes a record. Returns false if it has changed since it was read.
     pub(crate) async fn remove<T: Record>(
         &self,

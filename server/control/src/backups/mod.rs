@@ -2,7 +2,8 @@
 //! work. The leaders of partitions upload the items (`stator_replicas::archive`).
 //!
 //! [`Backups`] has the operations on this cluster's backups:
-//! - `operations`: creates, lists and deletes backups. `pitr`: enables and describes PITR.
+//! - `operations`: creates, lists and deletes backups. `retries`: lets each call do so once.
+//!   `pitr`: enables and describes PITR.
 //!   `verify`: reads a backup to its end. `schedules`: starts and expires scheduled backups.
 //! - `archive`: begins and changes archives. `plan` and `run`: complete backups, and end archives.
 //! - `last_upload`: runs when the node stops. `truncation`: keeps PITR on across a truncation.
@@ -54,6 +55,7 @@ mod parts;
 mod pitr;
 mod plan;
 pub mod record;
+mod retries;
 mod run;
 mod schedules;
 pub mod settings;

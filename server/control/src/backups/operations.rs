@@ -9,8 +9,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use stator_backup::Error as StoreError;
 use stator_catalog::archives::ArchiveSetting;
-use stator_catalog::records::TableRecord;
-use stator_machine::random;
+use stator_catalog::records::{TableRecord, record_key};
 use stator_model::api::{
     BackupDescription, CreateBackup, DeleteBackup, DescribeBackup, ListBackups, ListBackupsAnswer,
 };
@@ -20,6 +19,7 @@ use stator_model::{Error, ErrorKind, Result};
 use stator_server_base::errors::unavailable;
 use stator_server_data::catalog::table::Table;
 use stator_server_data::context::CallContext;
+use stator_server_data::serve::records::AppliedBy;
 
 use super::archive::definition_of;
 use super::catalog::in_use;
@@ -74,35 +74,53 @@ impl Backups {
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Result<BackupAnswer>> {
         Box::pin(async move {
-            let (name, created_ms) = (&request.table_name, self.clock.wall_ms());
-            // The numbers 0 and 1 mark last and scheduled backups.
-            let id = format!("{created_ms:014}-{:08x}", (random() as u32).max(2));
-            if self.service.records(cx).count(BackupRecord::KIND).await? >= BACKUPS_MAX {
-                return Err(limit_reached(format!(
-                    "A cluster can have {BACKUPS_MAX} backups: delete some"
-                )));
-            }
-            self.check_archive(name, cx).await?;
-            let hold = |archive: &mut ArchiveSetting| {
-                if archive.backups.len() >= BACKUPS_IN_PROGRESS_MAX {
-                    let text =
-                        format!("{BACKUPS_IN_PROGRESS_MAX} backups of {name} are in progress");
-                    return Err(Error::new(ErrorKind::LimitExceeded, text));
-                }
-                archive.backups.push(id.clone());
-                Ok(())
+            let id = self.new_backup_id(cx).await?;
+            let key = BackupRecord::key_of(&request.table_name, &id);
+            let store = Box::pin(self.store_backup(request, id, cx));
+            let applied =
+                self.service.records.once(record_key(BackupRecord::KIND, &key), cx, store).await?;
+            let backup = match applied {
+                AppliedBy::This(backup) => backup,
+                AppliedBy::Earlier(_) => self.created_earlier(&key, cx).await?,
             };
-            let record = self.change_archive(name, cx, hold).await?;
-            let name = request.backup_name.clone();
-            let backup =
-                BackupRecord { name, created_ms, ..self.begin_backup(record, id, cx).await? };
-            self.catalog.write(&Stored(backup.clone(), 0), cx).await?;
             let latest = self.await_small_backup(backup.clone(), cx).await;
             Ok(BackupAnswer {
                 description: latest.describe(self.store_facts().await),
                 record: backup,
             })
         })
+    }
+
+    async fn store_backup(
+        &self,
+        request: &CreateBackup,
+        id: String,
+        cx: &CallContext,
+    ) -> Result<BackupRecord> {
+        let (name, created_ms) = (&request.table_name, self.requested_ms(&id)?);
+        if self.service.records(cx).count(BackupRecord::KIND).await? >= BACKUPS_MAX {
+            return Err(limit_reached(format!(
+                "A cluster can have {BACKUPS_MAX} backups: delete some"
+            )));
+        }
+        self.check_archive(name, cx).await?;
+        let hold = |archive: &mut ArchiveSetting| {
+            // An earlier attempt of the call may have listed it.
+            if archive.backups.contains(&id) {
+                return Ok(());
+            }
+            if archive.backups.len() >= BACKUPS_IN_PROGRESS_MAX {
+                let text = format!("{BACKUPS_IN_PROGRESS_MAX} backups of {name} are in progress");
+                return Err(Error::new(ErrorKind::LimitExceeded, text));
+            }
+            archive.backups.push(id.clone());
+            Ok(())
+        };
+        let record = self.change_archive(name, cx, hold).await?;
+        let name = request.backup_name.clone();
+        let backup = BackupRecord { name, created_ms, ..self.begin_backup(record, id, cx).await? };
+        self.catalog.write_in_call(&Stored(backup.clone(), 0), cx).await?;
+        Ok(backup)
     }
 
     /// Refuses a backup that could only wait for a key or for the store. If the table has no
@@ -174,7 +192,7 @@ impl Backups {
 
     /// Waits briefly, so that the next request finds the backup of a small table complete.
     async fn await_small_backup(&self, backup: BackupRecord, cx: &CallContext) -> BackupRecord {
-        if backup.item_count > SMALL_ITEMS_MAX {
+        if backup.item_count > SMALL_ITEMS_MAX || backup.state != BackupState::Creating {
             return backup;
         }
         let arn = backup.arn();
@@ -236,36 +254,47 @@ impl Backups {
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Result<BackupAnswer>> {
         Box::pin(async move {
-            let arn = &request.backup_arn;
-            loop {
-                let Stored(backup, revision) = self.catalog.backup(arn, cx).await?;
-                let is_damaged = matches!(backup.state, BackupState::Damaged(_));
-                if let Some(expires_ms) = backup
-                    .expires_ms
-                    .filter(|_| !is_damaged && !matches!(backup.state, BackupState::Failed(_)))
-                {
-                    return Err(Error::validation(format!(
-                        "Invalid Request: User is not allowed to delete the system backup with arn \
-                         {arn}. It will automatically expire on {}",
-                        show_time(expires_ms)
-                    )));
-                }
-                let running = self.catalog.running_restores(cx).await?;
-                if running.iter().any(|job| job.backup_arn == Some(backup.arn())) {
-                    return Err(in_use(format!("Backup is being used to restore table: {arn}")));
-                }
-                let deleted =
-                    Stored(BackupRecord { state: BackupState::Deleted, ..backup }, revision);
-                if self.catalog.write(&deleted, cx).await? {
-                    self.service.records(cx).delete_failure(&deleted.0.arn()).await?;
-                    if is_damaged {
-                        self.checks.request_survey(&deleted.0.archive, |_| {}, cx).await?;
-                        self.checks.await_checks(&deleted.0.archive, cx).await;
-                    }
-                    let description = deleted.0.describe(self.store_facts().await);
-                    return Ok(BackupAnswer { record: deleted.0, description });
-                }
-            }
+            let arn = request.backup_arn.as_str();
+            let key = record_key(BackupRecord::KIND, &BackupRecord::key_in(arn));
+            let marked = Box::pin(self.mark_deleted(arn, cx));
+            let applied = self.service.records.once(key, cx, marked).await?;
+            let record = match applied {
+                AppliedBy::This(record) => record,
+                AppliedBy::Earlier(_) => self.deleted_earlier(arn, cx).await?,
+            };
+            let description = record.describe(self.store_facts().await);
+            Ok(BackupAnswer { record, description })
         })
+    }
+
+    async fn mark_deleted(&self, arn: &str, cx: &CallContext) -> Result<BackupRecord> {
+        loop {
+            let Stored(backup, revision) = self.catalog.backup(arn, cx).await?;
+            let is_damaged = matches!(backup.state, BackupState::Damaged(_));
+            if let Some(expires_ms) = backup
+                .expires_ms
+                .filter(|_| !is_damaged && !matches!(backup.state, BackupState::Failed(_)))
+            {
+                return Err(Error::validation(format!(
+                    "Invalid Request: User is not allowed to delete the system backup with arn \
+                         {arn}. It will automatically expire on {}",
+                    show_time(expires_ms)
+                )));
+            }
+            let running = self.catalog.running_restores(cx).await?;
+            if running.iter().any(|job| job.backup_arn == Some(backup.arn())) {
+                return Err(in_use(format!("Backup is being used to restore table: {arn}")));
+            }
+            self.keep_summary(&backup, cx).await?;
+            let deleted = Stored(BackupRecord { state: BackupState::Deleted, ..backup }, revision);
+            if self.catalog.write_in_call(&deleted, cx).await? {
+                self.service.records(cx).delete_failure(&deleted.0.arn()).await?;
+                if is_damaged {
+                    self.checks.request_survey(&deleted.0.archive, |_| {}, cx).await?;
+                    self.checks.await_checks(&deleted.0.archive, cx).await;
+                }
+                return Ok(deleted.0);
+            }
+        }
     }
 }

@@ -2,15 +2,33 @@
 
 use std::sync::Arc;
 
+use stator_catalog::calls::table_key;
+use stator_catalog::records::TableRecord;
 use stator_catalog::truncation::has_backup_in_progress;
 use stator_model::api::{TruncateTable, TruncateTableAnswer, UpdateContinuousBackups};
+use stator_model::call::CallAttempt;
 use stator_model::{Error, Result};
 use stator_server_data::context::{CallContext, REQUEST_TIME_MAX};
+use stator_server_data::serve::records::AppliedBy;
 
 use super::Backups;
 
 impl Backups {
     pub(crate) async fn truncate_table(
+        self: &Arc<Self>,
+        request: &TruncateTable,
+        cx: &CallContext,
+    ) -> Result<TruncateTableAnswer> {
+        let name = request.table_name.as_str();
+        let truncation = Box::pin(self.truncate_now(request, cx));
+        let applied = self.service.records.once(table_key(name), cx, truncation).await?;
+        Ok(match applied {
+            AppliedBy::This(answer) => answer,
+            AppliedBy::Earlier(_) => self.tables.await_truncation(name, cx).await,
+        })
+    }
+
+    async fn truncate_now(
         self: &Arc<Self>,
         request: &TruncateTable,
         cx: &CallContext,
@@ -25,28 +43,33 @@ impl Backups {
             };
             self.service.poll_catalog(self.service.hold_limit(cx) / 2, has_ended).await;
         }
-        let archive = table.settings.archive;
-        let recovery = archive.and_then(|it| it.recovery).filter(|_| self.tables.is_for_tests);
-        let Some(recovery) = recovery else { return self.tables.truncate(request, cx).await };
+        let days = table.settings.archive.as_ref().and_then(|it| Some(it.recovery.as_ref()?.days));
+        let Some(days) = days.filter(|_| self.tables.is_for_tests) else {
+            return self.tables.truncate(&table, request, cx).await;
+        };
         // The task has its own deadline, so that a request that ends early leaves recovery enabled.
-        let (backups, request) = (self.clone(), request.clone());
+        let (backups, request, call) = (self.clone(), request.clone(), cx.call);
         let (sender, answer) = tokio::sync::oneshot::channel();
         self.status.resources.runtime.executor.spawn(Box::pin(async move {
-            drop(sender.send(backups.truncate_with_recovery(&request, recovery.days).await));
+            drop(sender.send(backups.truncate_with_recovery(&table, &request, days, call).await));
         }));
         answer.await.map_err(|_| Error::uncertain("The server is stopping"))?
     }
 
     async fn truncate_with_recovery(
         &self,
+        table: &TableRecord,
         request: &TruncateTable,
         days: u32,
+        call: Option<CallAttempt>,
     ) -> Result<TruncateTableAnswer> {
         let name = request.table_name.as_str();
-        let cx = &self.service.background_context(REQUEST_TIME_MAX);
+        let mut cx = self.service.background_context(REQUEST_TIME_MAX);
+        cx.call = call;
+        let cx = &cx;
         let mut switch = UpdateContinuousBackups::new(name, false);
         self.update_continuous_backups(&switch, cx).await?;
-        let answer = self.tables.truncate(request, cx).await;
+        let answer = self.tables.truncate(table, request, cx).await;
         (switch.enabled, switch.recovery_days) = (true, Some(days));
         // Another truncation may replace the table meanwhile.
         let id = || async {

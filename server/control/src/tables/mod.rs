@@ -3,6 +3,7 @@
 
 mod completion;
 mod copies;
+mod deletion;
 mod local_counts;
 pub mod operations;
 pub(crate) mod placement_requests;
@@ -42,6 +43,7 @@ use stator_server_base::metrics::Metrics;
 use stator_server_data::catalog::state::Catalog;
 use stator_server_data::context::CallContext;
 use stator_server_data::serve::Service;
+use stator_server_data::serve::records::answer_lost;
 
 use self::completion::AnsweredChanges;
 use crate::regions::Regions;
@@ -79,10 +81,14 @@ impl TableOperations {
         settings: impl FnOnce(SettingsRecord) -> SettingsRecord,
         cx: &CallContext,
     ) -> Result<TableRecord> {
-        self.create_record_with(definition, options, settings, |_| {}, cx).await
+        // The table is only a step of the caller's operation.
+        let mut cx = cx.clone();
+        cx.call = None;
+        self.create_record_with(definition, options, settings, |_| {}, &cx).await
     }
 
     /// Like [`Self::create_record`]. `finish` can adjust the record, but not its placement.
+    /// The write carries the call of `cx`.
     pub(crate) async fn create_record_with(
         &self,
         request: &TableDefinition,
@@ -149,7 +155,7 @@ impl TableOperations {
         };
         finish(&mut record);
         check_billing(&record)?;
-        if !self.service.records(cx).create(&record.to_item()).await? {
+        if !self.service.records.client_in_call(cx).create(&record.to_item()).await? {
             return Err(exists());
         }
         Ok(record)
@@ -167,8 +173,8 @@ impl TableOperations {
         let changes_settings = request.changes_partitions();
         // This retry loop cannot use `change_record`, whose callback is synchronous: a replica
         // update calls other regions.
+        let mut record = self.existing_table(&request.table_name, cx).await?;
         for _ in 0..ATTEMPTS {
-            let record = self.existing_table(&request.table_name, cx).await?;
             check_updatable(&record, changes_settings)?;
             let mut new = record.clone();
             new.deletion_protection =
@@ -189,8 +195,9 @@ impl TableOperations {
             if new == record || self.service.records(cx).change(&record, &new).await? {
                 return Ok(new);
             }
+            record = self.reread_table(&record, cx).await?;
         }
-        Err(busy(&self.existing_table(&request.table_name, cx).await?, "updated"))
+        Err(busy(&record, "updated"))
     }
 
     /// Changes only the options of a table, and completes the change.
@@ -225,14 +232,15 @@ impl TableOperations {
         cx: &CallContext,
         change: impl Fn(&TableRecord) -> Result<TableRecord>,
     ) -> Result<TableRecord> {
+        let mut record = self.existing_table(name, cx).await?;
         for _ in 0..ATTEMPTS {
-            let record = self.existing_table(name, cx).await?;
             let new = change(&record)?;
             if new == record || self.service.records(cx).change(&record, &new).await? {
                 return Ok(new);
             }
+            record = self.reread_table(&record, cx).await?;
         }
-        Err(busy(&self.existing_table(name, cx).await?, done))
+        Err(busy(&record, done))
     }
 
     /// Builds the initial settings of a new table: its stream and its indexes.
@@ -300,12 +308,37 @@ impl TableOperations {
     ) -> BoxFuture<'a, Result<TableRecord>> {
         Box::pin(async move {
             let record = self.service.table_record(name, cx).await?;
-            record.ok_or_else(|| {
-                let what = format!("Requested resource not found: Table: {name} not found");
-                Error::new(ErrorKind::ResourceNotFound, what).with_code(ErrorCode::TableNotFound)
-            })
+            record.ok_or_else(|| not_found(name))
         })
     }
+
+    /// Reads a table again, or its successor after a truncation. A new table of its name does not
+    /// count, so that a slow operation never moves on to that.
+    pub async fn reread_table(&self, table: &TableRecord, cx: &CallContext) -> Result<TableRecord> {
+        let current = self.existing_table(&table.name, cx).await?;
+        let is_successor =
+            current.lineage.truncation.is_some() && current.created_ms == table.created_ms;
+        if current.id == table.id || is_successor {
+            Ok(current)
+        } else {
+            Err(not_found(&table.name))
+        }
+    }
+
+    /// The table that an earlier attempt of a call has created, as it is now.
+    pub(crate) async fn created_earlier(
+        &self,
+        name: &str,
+        cx: &CallContext,
+    ) -> Result<TableRecord> {
+        let table = self.service.table_record(name, cx).await?;
+        table.ok_or_else(|| answer_lost(&format!("the table {name}")))
+    }
+}
+
+fn not_found(name: &str) -> Error {
+    let what = format!("Requested resource not found: Table: {name} not found");
+    Error::new(ErrorKind::ResourceNotFound, what).with_code(ErrorCode::TableNotFound)
 }
 
 /// Refuses to update a table that is not open, or whose earlier settings are still being applied.

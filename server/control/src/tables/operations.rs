@@ -1,23 +1,24 @@
-//! CreateTable, DescribeTable, ListTables, UpdateTable and DeleteTable.
+//! CreateTable, DescribeTable, ListTables and UpdateTable.
 //!
 //! DynamoDB's API is stricter about tables that are being changed. The handlers take this difference
 //! as an argument.
 
 use futures::future::BoxFuture;
+use stator_catalog::calls::table_key;
 use stator_catalog::indexes::IndexRecord;
 use stator_catalog::options::StoredOptions;
 use stator_catalog::options::policies::OF_TABLE;
 use stator_catalog::records::TableRecord;
 use stator_model::api::{
-    CreateTableAnswer, DeleteTable, DeleteTableAnswer, DescribeTable, DescribeTableAnswer,
-    ListTables, ListTablesAnswer, OptionsChange, TableChange, TableChangeAnswer, TableDefinition,
-    Tags, UpdateTableAnswer,
+    CreateTableAnswer, DeleteTableAnswer, DescribeTable, DescribeTableAnswer, ListTables,
+    ListTablesAnswer, OptionsChange, TableChange, TableChangeAnswer, TableDefinition, Tags,
+    UpdateTableAnswer,
 };
-use stator_model::error::ErrorCode;
 use stator_model::limits::LIST_TABLES_MAX;
-use stator_model::schema::{IndexStatus, ReplicaStatus, TableDescription, TableStatus};
+use stator_model::schema::{IndexStatus, TableDescription, TableStatus};
 use stator_model::{AttributeValue, Error, ErrorKind, Result, setting_tags};
 use stator_server_data::context::CallContext;
+use stator_server_data::serve::records::AppliedBy;
 
 use super::{TableOperations, busy};
 
@@ -94,9 +95,16 @@ impl TableOperations {
                 table.partitions = table.partitions.or(needed);
                 // An embedded database has one copy of everything.
                 table.copies = table.copies.filter(|_| self.status.peers.is_some());
-                self.create_record(&table, options, |first| first, cx).await
+                self.create_record_with(&table, options, |first| first, |_| {}, cx).await
             };
-            let record = self.await_rival_creation(&table.table_name, created.await, cx).await?;
+            let name = table.table_name.as_str();
+            let created = self.service.records.once(table_key(name), cx, Box::pin(created)).await;
+            let created = match created {
+                Ok(AppliedBy::This(record)) => Ok(record),
+                Ok(AppliedBy::Earlier(_)) => self.created_earlier(name, cx).await,
+                Err(error) => Err(error),
+            };
+            let record = self.await_rival_creation(name, created, cx).await?;
             warn_of_setting_tags(&record, &table.tags);
             self.complete(&record, cx).await;
             Ok(TableAnswer { table: record.describe(), record, old_options: None })
@@ -155,47 +163,6 @@ impl TableOperations {
             Ok(TableAnswer { table, record, old_options })
         })
     }
-
-    /// `needs_settled` refuses a table that is being changed, as DynamoDB does. Otherwise a broken
-    /// table can be deleted.
-    pub fn delete_table<'a>(
-        &'a self,
-        request: &'a DeleteTable,
-        needs_settled: bool,
-        cx: &'a CallContext,
-    ) -> BoxFuture<'a, Result<TableAnswer>> {
-        Box::pin(async move {
-            if request.deleted_table().is_some() {
-                // DynamoDB's API has no such name.
-                if needs_settled {
-                    DescribeTable { table_name: request.table_name.clone() }.validate()?;
-                }
-                let record = Box::pin(self.delete_remnant(&request.table_name, cx)).await?;
-                return Ok(TableAnswer { table: record.describe(), record, old_options: None });
-            }
-            Box::pin(self.await_remnant_format(&request.table_name, cx)).await;
-            let mut counted = None;
-            if needs_settled {
-                let record = self.existing_table(&request.table_name, cx).await?;
-                check_settled(&record)?;
-                // Count first: the controller removes the replicas as soon as the record changes.
-                counted = Some(self.describe_with_counts(&record).await);
-            }
-            let record =
-                self.change_record(&request.table_name, "deleted", cx, once_deleted).await?;
-            // Only drop the cached record here. The catalog's leader removes the replicas in the
-            // background.
-            self.catalog.tables.remove(&record.name);
-            let TableDescription { status, replicas, .. } = record.describe();
-            let table = match counted {
-                Some(counted) => TableDescription { status, replicas, ..counted },
-                None => self.describe_with_counts(&record).await,
-            };
-            self.complete(&record, cx).await;
-            self.await_table_upload(cx).await;
-            Ok(TableAnswer { table, record, old_options: None })
-        })
-    }
 }
 
 /// Refuses to delete a table that is being changed.
@@ -211,35 +178,5 @@ pub fn check_settled(record: &TableRecord) -> Result<()> {
         }
         TableStatus::Active => Ok(()),
         _ => Err(busy(record, "deleted")),
-    }
-}
-
-/// Returns the table's record marked for deletion, or an error if the table is busy or protected.
-fn once_deleted(record: &TableRecord) -> Result<TableRecord> {
-    match record.status {
-        _ if record.is_being_replaced() => return Err(busy(record, "deleted")),
-        // As in DynamoDB, deleting a table that is already being deleted succeeds.
-        TableStatus::Deleting => return Ok(record.clone()),
-        TableStatus::Active => {}
-        _ => return Err(busy(record, "deleted")),
-    }
-    if record.deletion_protection {
-        return Err(Error::validation(
-            "Resource cannot be deleted as it is currently protected against deletion. Disable deletion protection first.",
-        )
-        .with_code(ErrorCode::TableProtected));
-    }
-    let regions = record.settings.regions.as_ref();
-    match regions.filter(|regions| regions.others().next().is_some()) {
-        Some(regions) if regions.status() == Some(ReplicaStatus::Creating) => {
-            Err(busy(record, "created"))
-        }
-        // Only mark this region as leaving. The table is deleted after the other regions have
-        // received its writes.
-        Some(regions) => {
-            let settings = record.settings.with_regions(regions.deleted());
-            Ok(TableRecord { settings, ..record.clone() })
-        }
-        None => Ok(TableRecord { status: TableStatus::Deleting, ..record.clone() }),
     }
 }

@@ -12,12 +12,17 @@ use stator_server_base::formats::WITH_REMNANTS;
 use stator_server_data::context::CallContext;
 
 use super::TableOperations;
+use super::operations::TableAnswer;
 use crate::jobs;
 use crate::status::abandoned::{AbandonedBatches, source_key};
 use crate::status::triggers::{combined, leaders, missed_ms};
 
 /// How long a deletion waits for the format of remnants.
 const FORMAT_TIMEOUT: Duration = Duration::from_secs(2);
+
+fn deleting(remnant: &TableRecord) -> Result<TableRecord> {
+    Ok(TableRecord { status: TableStatus::Deleting, ..remnant.clone() })
+}
 
 impl TableOperations {
     /// Whether a stream or a trigger outlives a table. A server for tests keeps only the triggers
@@ -37,10 +42,8 @@ impl TableOperations {
 
     /// Waits briefly for the format of remnants, if deleting this table would leave one. A new
     /// cluster takes a moment to reach it, and an embedded database raises it only on demand.
-    pub(super) async fn await_remnant_format(&self, name: &str, cx: &CallContext) {
-        if self.catalog.written_format() < WITH_REMNANTS
-            && self.existing_table(name, cx).await.is_ok_and(|it| self.leaves_remnant(&it))
-        {
+    pub(super) async fn await_remnant_format(&self, table: &TableRecord, cx: &CallContext) {
+        if self.catalog.written_format() < WITH_REMNANTS && self.leaves_remnant(table) {
             let now_ns = self.clock.monotonic_ns();
             let wait = cx.for_at_most(FORMAT_TIMEOUT.min(cx.left(now_ns) / 4), now_ns);
             self.service.reaches_format(WITH_REMNANTS, &wait).await;
@@ -72,17 +75,14 @@ impl TableOperations {
         self.service.read_tables(cx, last).await?.map_or(current, Ok)
     }
 
-    /// Deletes a remnant before its stream has expired, and returns its last record.
-    pub(super) async fn delete_remnant(&self, name: &str, cx: &CallContext) -> Result<TableRecord> {
+    /// Deletes a remnant before its stream has expired.
+    pub(super) async fn delete_remnant(&self, name: &str, cx: &CallContext) -> Result<TableAnswer> {
         let remnant = self.existing_table(name, cx).await?;
         if remnant.status == TableStatus::Active {
             self.report_unfinished_triggers(&remnant, "its stream was deleted", cx).await?;
         }
-        let deleting =
-            |it: &TableRecord| Ok(TableRecord { status: TableStatus::Deleting, ..it.clone() });
-        let record = self.change_record(name, "deleted", cx, deleting).await?;
-        self.await_completion(&record, cx).await;
-        Ok(record)
+        let record = self.mark_deleted(remnant, deleting, cx).await?;
+        Ok(TableAnswer { table: record.describe(), record, old_options: None })
     }
 
     pub(crate) async fn has_abandoned_batches(

@@ -3,7 +3,7 @@
 use stator_catalog::mirror::TableMirror;
 use stator_catalog::placement::place_by;
 use stator_catalog::records::{PartitionRecord, TableRecord};
-use stator_catalog::truncation;
+use stator_catalog::{calls, truncation};
 use stator_model::Result;
 use stator_model::api::{TruncateTable, TruncateTableAnswer};
 use stator_model::schema::TableStatus;
@@ -12,13 +12,24 @@ use stator_server_data::context::CallContext;
 use super::{ATTEMPTS, TableOperations, busy, check_cluster_limit};
 
 impl TableOperations {
+    /// Truncates the table that the request has looked up. The write carries the call of `cx`.
     pub(crate) async fn truncate(
         &self,
+        table: &TableRecord,
         request: &TruncateTable,
         cx: &CallContext,
     ) -> Result<TruncateTableAnswer> {
-        let (service, name) = (&*self.service, request.table_name.as_str());
-        self.begin_truncation(name, request.partitions, cx).await?;
+        self.begin_truncation(table, request.partitions, cx).await?;
+        Ok(self.await_truncation(&table.name, cx).await)
+    }
+
+    /// Waits briefly for the end of a truncation that has begun.
+    pub(crate) async fn await_truncation(
+        &self,
+        name: &str,
+        cx: &CallContext,
+    ) -> TruncateTableAnswer {
+        let service = &*self.service;
         self.invalidate_everywhere(name, cx).await;
         let limit = match self.is_for_tests {
             true => cx.left(self.clock.monotonic_ns()) * 3 / 4,
@@ -34,28 +45,32 @@ impl TableOperations {
             self.metrics.table_change_unfinished();
         }
         self.invalidate_everywhere(name, cx).await;
-        Ok(answer)
+        answer
     }
 
     async fn begin_truncation(
         &self,
-        name: &str,
+        first: &TableRecord,
         partitions: Option<u32>,
         cx: &CallContext,
     ) -> Result<()> {
+        let records = self.service.records.client_in_call(cx);
         for _ in 0..ATTEMPTS {
-            let table = self.existing_table(name, cx).await?;
+            let table = self.reread_table(first, cx).await?;
             // The successor has no items yet, so it also serves this request.
             let has_number = partitions.is_none() || partitions == table.truncation_partitions();
             if table.is_being_replaced() && has_number {
-                return Ok(());
+                if calls::change(&records, &table, &table, cx.call).await? {
+                    return Ok(());
+                }
+                continue;
             }
             if table.status != TableStatus::Active || !table.is_open() {
                 return Err(busy(&table, "updated"));
             }
             truncation::check(&table, self.is_for_tests)?;
             if !self.is_for_tests {
-                Box::pin(self.await_remnant_format(name, cx)).await;
+                Box::pin(self.await_remnant_format(&table, cx)).await;
             }
             if let Some(wanted) = partitions {
                 let all = self.service.read_tables(cx, TableMirror::partition_count).await?;
@@ -69,12 +84,12 @@ impl TableOperations {
                 self.candidates(&nodes, &Default::default()).await?;
                 self.rule_for(&nodes, table.options.placement.clone(), table.copies, cx).await?;
             }
-            let (records, now_ms) = (self.service.records(cx), self.clock.wall_ms());
+            let now_ms = self.clock.wall_ms();
             if truncation::begin(&records, &table, partitions, now_ms).await? {
                 return Ok(());
             }
         }
-        Err(busy(&self.existing_table(name, cx).await?, "updated"))
+        Err(busy(&self.reread_table(first, cx).await?, "updated"))
     }
 
     /// Assigns the id of a truncated table's successor, and places its partitions.

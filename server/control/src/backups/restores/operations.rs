@@ -3,6 +3,7 @@
 use futures::future::BoxFuture;
 use stator_backup::Locator;
 use stator_catalog::archives::Filling;
+use stator_catalog::calls::table_key;
 use stator_catalog::options::Heir;
 use stator_catalog::options::restore::Overrides;
 use stator_catalog::records::TableRecord;
@@ -15,6 +16,7 @@ use stator_model::limits::RESTORES_MAX;
 use stator_model::schema::TableStatus;
 use stator_model::{Error, ErrorKind, Result};
 use stator_server_data::context::CallContext;
+use stator_server_data::serve::records::AppliedBy;
 
 use super::Restores;
 use super::description::describe;
@@ -52,7 +54,7 @@ impl Restores {
         overrides: Option<&'a Overrides>,
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Result<RestoreAnswer>> {
-        Box::pin(async move {
+        let start = async move {
             let backup = self.catalog.available_backup(&request.backup_arn, cx).await?;
             let cluster = self.catalog.cluster_folder(cx).await?;
             let manifest = backup.manifest_to_read(&cluster);
@@ -72,7 +74,8 @@ impl Restores {
             let start =
                 self.restore(source, &request.target_table_name, request.allows_partial, cx);
             self.catalog.holding(&request.backup_arn, cx, Box::pin(start)).await
-        })
+        };
+        self.restore_once(&request.target_table_name, cx, Box::pin(start))
     }
 
     pub fn restore_table_to_point_in_time<'a>(
@@ -81,7 +84,7 @@ impl Restores {
         overrides: Option<&'a Overrides>,
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Result<RestoreAnswer>> {
-        Box::pin(async move {
+        let start = async move {
             let mut source =
                 self.source_of_moment(&request.source_table_name, request.moment_ms, cx).await?;
             if let Some(overrides) = overrides {
@@ -89,6 +92,24 @@ impl Restores {
             }
             let source = source.resized(request.partitions);
             self.restore(source, &request.target_table_name, request.allows_partial, cx).await
+        };
+        self.restore_once(&request.target_table_name, cx, Box::pin(start))
+    }
+
+    /// Runs `start`, unless an earlier attempt of the call has created the table `target`.
+    pub(super) fn restore_once<'a, T: From<RestoreAnswer> + Send + 'a>(
+        &'a self,
+        target: &'a str,
+        cx: &'a CallContext,
+        start: BoxFuture<'a, Result<T>>,
+    ) -> BoxFuture<'a, Result<T>> {
+        Box::pin(async move {
+            let applied = self.service.records.once(table_key(target), cx, start).await?;
+            if let AppliedBy::This(answer) = applied {
+                return Ok(answer);
+            }
+            let table = self.tables.created_earlier(target, cx).await?;
+            Ok(T::from(RestoreAnswer { table, warning: None }))
         })
     }
 

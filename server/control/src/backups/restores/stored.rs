@@ -86,6 +86,15 @@ impl Restores {
         request: &RestoreStoredTable,
         cx: &CallContext,
     ) -> Result<RestoreDescription> {
+        let start = Box::pin(self.start_stored_restore(request, cx));
+        self.restore_once(&request.target_table_name, cx, start).await
+    }
+
+    async fn start_stored_restore(
+        &self,
+        request: &RestoreStoredTable,
+        cx: &CallContext,
+    ) -> Result<RestoreDescription> {
         let folder = self.sources.folder_at(&request.store_url, cx).await?;
         if let Some(completed) = Box::pin(self.complete_withheld(&folder, request, cx)).await? {
             return Ok(completed);

@@ -15,7 +15,7 @@ use stator_model::{EncodedItem, Result};
 use stator_proto::peer::v1 as wire;
 use stator_replicas::Replica;
 use stator_server_base::errors::unavailable;
-use stator_storage::key::primary_key;
+use stator_storage::key::{primary_key, table_range};
 use stator_storage::partition::get;
 
 use super::{CatalogRoute, Records};
@@ -120,7 +120,14 @@ impl ChangeSource for LocalCatalog<'_> {
     type Key = Bytes;
 
     fn writes_since(&self, index: u64) -> Writes<Bytes> {
-        self.records.replicas.catalog_changes.writes_since(index, self.replica.view.applied())
+        let changes = &self.records.replicas.catalog_changes;
+        let mut writes = changes.writes_since(index, self.replica.view.applied());
+        // Entries also write calls and fences, which must not make the nodes list all records.
+        if let Some(keys) = &mut writes.keys {
+            let items = table_range(self.replica.spec.table_id);
+            keys.retain(|(_, key)| items.contains(key));
+        }
+        writes
     }
 
     fn name_of(&self, key: &Bytes) -> Option<RecordName> {

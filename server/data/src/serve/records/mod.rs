@@ -2,8 +2,10 @@
 //! routes like those of any other table.
 //!
 //! [`lookup`] finds the table for a request, [`mirror`] keeps a copy of all table records,
-//! [`changes`] carries its updates, and [`polling`] waits for a change.
+//! [`changes`] carries its updates, and [`polling`] waits for a change. [`calls`] recognizes the
+//! retries of operations.
 
+mod calls;
 mod changes;
 pub(super) mod lookup;
 mod mirror;
@@ -26,6 +28,7 @@ use stator_server_base::errors::unavailable;
 use stator_server_base::metrics::Metrics;
 use stator_storage::engine::Engine;
 
+pub use self::calls::{AppliedBy, answer_lost};
 use self::mirror::Mirror;
 pub use self::polling::poll_pause;
 use crate::catalog::state::Catalog;

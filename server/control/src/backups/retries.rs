@@ -1,0 +1,94 @@
+//! The notes by which the attempts of CreateBackup agree on one id, and by which a retry of
+//! DeleteBackup describes a backup that has no record any more.
+
+use stator_catalog::calls::{deleted_table, summary};
+use stator_catalog::records::{Fields, malformed, number};
+use stator_machine::random;
+use stator_model::api::split_backup_arn;
+use stator_model::{AttributeValue, Error, Item, Result};
+use stator_server_data::context::CallContext;
+use stator_server_data::serve::records::answer_lost;
+
+use super::Backups;
+use super::plan::ABANDONED_AFTER_MS;
+use super::record::{BackupRecord, BackupState, Definition, Stored};
+
+impl Backups {
+    /// Returns the id for a new backup. All attempts of a call get the same.
+    pub(super) async fn new_backup_id(&self, cx: &CallContext) -> Result<String> {
+        // The numbers 0 and 1 mark last and scheduled backups.
+        let id = format!("{:014}-{:08x}", self.clock.wall_ms(), (random() as u32).max(2));
+        let first = self.service.records.keep_note(id.as_str().into(), cx).await?;
+        Ok(first.as_ref().and_then(AttributeValue::as_s).map_or(id, str::to_owned))
+    }
+
+    /// The time in a new backup's id.
+    ///
+    /// # Errors
+    /// The id is so old that the table might release the backup before it has a record.
+    pub(super) fn requested_ms(&self, id: &str) -> Result<u64> {
+        let requested_ms = BackupRecord::created_ms_of(id).ok_or_else(|| malformed("id"))?;
+        if self.clock.wall_ms().saturating_sub(requested_ms) > ABANDONED_AFTER_MS / 2 {
+            return Err(Error::validation(
+                "This call began too long ago, and has created no backup: request a new one",
+            ));
+        }
+        Ok(requested_ms)
+    }
+
+    /// The backup that an earlier attempt of the call has created, as it is now.
+    pub(super) async fn created_earlier(
+        &self,
+        key: &str,
+        cx: &CallContext,
+    ) -> Result<BackupRecord> {
+        let stored = self.catalog.read::<BackupRecord>(key, cx).await?;
+        stored.map(|Stored(backup, _)| backup).ok_or_else(|| answer_lost("the backup"))
+    }
+
+    /// Keeps a summary of a backup for the retries of its deletion.
+    pub(super) async fn keep_summary(&self, backup: &BackupRecord, cx: &CallContext) -> Result<()> {
+        // A damaged definition must not prevent the deletion.
+        let Ok(table) = backup.table.table() else { return Ok(()) };
+        let note = Item::from([
+            ("name".to_owned(), backup.name.as_str().into()),
+            ("archive".to_owned(), backup.archive.as_str().into()),
+            ("table".to_owned(), summary(&table)),
+            ("created_ms".to_owned(), number(backup.created_ms)),
+            ("moment_ms".to_owned(), number(backup.moment_ms)),
+            ("items".to_owned(), number(backup.item_count)),
+            ("bytes".to_owned(), number(backup.size_bytes)),
+        ]);
+        self.service.records.keep_note(AttributeValue::M(note), cx).await.map(drop)
+    }
+
+    /// The backup that an earlier attempt of the call has deleted.
+    pub(super) async fn deleted_earlier(
+        &self,
+        arn: &str,
+        cx: &CallContext,
+    ) -> Result<BackupRecord> {
+        let key = BackupRecord::key_in(arn);
+        if let Some(Stored(backup, _)) = self.catalog.read::<BackupRecord>(&key, cx).await? {
+            return Ok(backup);
+        }
+        let note = self.service.records.kept_note(cx).await?;
+        let note = note.as_ref().and_then(AttributeValue::as_m);
+        let fields = Fields(note.ok_or_else(|| answer_lost("the backup"))?);
+        let (table_name, id) = split_backup_arn(arn).unwrap_or_default();
+        Ok(BackupRecord {
+            id: id.to_owned(),
+            name: fields.text("name")?.to_owned(),
+            created_ms: fields.number("created_ms")?,
+            moment_ms: fields.number("moment_ms")?,
+            expires_ms: None,
+            schedule: None,
+            archive: fields.text("archive")?.to_owned(),
+            table: Definition::of(&deleted_table(table_name, fields.get("table")?)?),
+            item_count: fields.number("items")?,
+            size_bytes: fields.number("bytes")?,
+            state: BackupState::Deleted,
+            holds_ms: Vec::new(),
+        })
+    }
+}
