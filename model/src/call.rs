@@ -9,7 +9,8 @@ use crate::limits::CALL_ID_BYTES_MAX;
 pub struct CallAttempt {
     /// The hash of the client's id, the caller and the request. All attempts of a call share it.
     pub id: u128,
-    /// The number of the attempt, from 1.
+    /// The number of the attempt, from 1. Some SDKs count from 0. That number counts as a retry, so
+    /// its fence stops their number 1.
     pub number: u8,
 }
 
@@ -29,7 +30,7 @@ impl CallAttempt {
             return None;
         }
         let seed = context.iter().fold(0, |seed, part| xxh3_64_with_seed(part, seed));
-        let number = number.and_then(|it| u8::try_from(it).ok()).filter(|it| *it > 0);
+        let number = number.and_then(|it| u8::try_from(it).ok());
         Some(Self { id: xxh3_128_with_seed(id, seed), number: number.unwrap_or(Self::UNNUMBERED) })
     }
 
@@ -93,7 +94,7 @@ mod tests {
     #[test]
     fn only_number_one_is_a_first_attempt() {
         for (number, expected) in
-            [(Some(1), 1), (Some(2), 2), (Some(0), 255), (Some(257), 255), (None, 255)]
+            [(Some(1), 1), (Some(2), 2), (Some(0), 0), (Some(257), 255), (None, 255)]
         {
             let call = CallAttempt::new(b"a", number, &[]).unwrap();
             assert_eq!((call.number, call.is_retry()), (expected, expected != 1));

@@ -133,9 +133,15 @@ impl Exchange<'_> {
 
 /// The attempt that an SDK's headers name, such as `attempt=2; max=3`.
 fn named_attempt<'a>(head: &RequestHead<'a>, request: &'a [u8]) -> Option<NamedAttempt<'a>> {
-    let id = head.first("amz-sdk-invocation-id")?;
+    // The SDK for PHP has other names.
+    let id = head.first("amz-sdk-invocation-id").or_else(|| head.first("aws-sdk-invocation-id"))?;
     let mut pairs = head.text("amz-sdk-request").unwrap_or_default().split(';');
     let number = pairs.find_map(|pair| pair.trim().strip_prefix("attempt=")?.parse().ok());
+    // Older SDKs send the number of retries before a slash.
+    let number = number.or_else(|| {
+        let retries = head.text("amz-sdk-retry").or_else(|| head.text("aws-sdk-retry"))?;
+        retries.split('/').next()?.parse::<u32>().ok()?.checked_add(1)
+    });
     Some(NamedAttempt { id, number, operation: head.text("x-amz-target")?, request })
 }
 
@@ -143,4 +149,26 @@ fn named_attempt<'a>(head: &RequestHead<'a>, request: &'a [u8]) -> Option<NamedA
 pub(super) fn json_type(head: &RequestHead<'_>) -> Option<&'static str> {
     let given = head.text("content-type")?.split(';').next().unwrap_or_default().trim();
     [JSON, PLAIN_JSON].into_iter().find(|known| given.eq_ignore_ascii_case(known))
+}
+
+#[cfg(test)]
+mod tests {
+    use httparse::Header;
+
+    use super::*;
+
+    #[test]
+    fn each_sdk_names_its_attempts() {
+        let number = |id_name, name, value: &'static str| {
+            let headers = [("x-amz-target", "PutItem"), (id_name, "7"), (name, value)]
+                .map(|(name, value)| Header { name, value: value.as_bytes() });
+            named_attempt(&RequestHead::post(&headers), b"").map(|it| it.number)
+        };
+        let id = "amz-sdk-invocation-id";
+        assert_eq!(number(id, "amz-sdk-request", "ttl=1; attempt=2; max=3"), Some(Some(2)));
+        assert_eq!(number(id, "amz-sdk-retry", "0/0/500"), Some(Some(1)));
+        assert_eq!(number("aws-sdk-invocation-id", "aws-sdk-retry", "2/100"), Some(Some(3)));
+        assert_eq!(number(id, "amz-sdk-request", "attempt=x"), Some(None));
+        assert_eq!(number("other", "amz-sdk-request", "attempt=2"), None);
+    }
 }
