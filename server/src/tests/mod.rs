@@ -36,6 +36,7 @@ mod snapshots_send;
 mod tables;
 mod tables_completion;
 mod tables_copies;
+mod tables_retries;
 mod throttling_writes;
 mod triggers;
 mod upgrade;

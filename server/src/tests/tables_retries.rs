@@ -1,0 +1,190 @@
+//! The operations on tables and backups take effect once, however many attempts arrive.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use stator_catalog::records::record_key;
+use stator_model::api::{
+    CreateBackup, DeleteBackup, DeleteTable, RestoreTableFromBackup, TruncateTable,
+};
+use stator_model::call::CallAttempt;
+use stator_model::schema::TableStatus;
+use stator_model::{Answer, ErrorKind, Request, Result};
+use stator_server_data::context::CallContext;
+use stator_test_support::http;
+use stator_test_support::wait::until;
+
+use super::dynamodb_reads::empty_node;
+use crate::node::Node;
+use crate::testing::{metric, new_table, start_cluster, wait_until};
+
+fn context(node: &Node) -> CallContext {
+    node.inner.service.background_context(Duration::from_secs(60))
+}
+
+/// Sends the attempt with this number of the call with this id.
+async fn attempt(node: &Node, (id, number): (u128, u8), request: &Request) -> Result<Answer> {
+    let mut cx = context(node);
+    cx.call = Some(CallAttempt { id, number });
+    node.inner.dispatch_to_feature(request, &cx).await
+}
+
+/// Waits until a table is active or deleted, and returns its id.
+async fn settled_id(node: &Node, name: &str) -> Option<u32> {
+    let mut id = None;
+    until("the table is settled", async || {
+        let Ok(table) = node.inner.service.table_record(name, &context(node)).await else {
+            return false;
+        };
+        id = table.as_ref().map(|it| it.id);
+        table.is_none_or(|it| it.describe().status == TableStatus::Active)
+    })
+    .await;
+    id
+}
+
+/// Sends an attempt over HTTP as an SDK does. Returns the status and the body.
+async fn post(
+    node: &Node,
+    (id, number): (&str, u8),
+    operation: &str,
+    body: &Value,
+) -> (u16, Value) {
+    let headers = format!(
+        "host: a\r\ncontent-type: application/json\r\n\
+         x-amz-target: DynamoDB_20120810.{operation}\r\n\
+         amz-sdk-invocation-id: {id}\r\namz-sdk-request: attempt={number}; max=3\r\n"
+    );
+    let request = http::request("POST /", &headers, &body.to_string());
+    let address = node.inner.config.listen.to_string();
+    let send = tokio::task::spawn_blocking(move || http::send_text(&address, &request));
+    let answer = send.await.expect("sent");
+    (answer.status, serde_json::from_str(&answer.body).expect("JSON"))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn any_node_answers_the_retry_of_a_creation_or_a_deletion() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let nodes = start_cluster(directory.path()).await;
+    wait_until("format 9", || nodes.iter().all(|it| it.inner.service.remembers_calls())).await;
+    let name = json!({"TableName": "songs"});
+    let table = json!({
+        "TableName": "songs",
+        "BillingMode": "PAY_PER_REQUEST",
+        "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+    });
+    let table_id = |(status, body): (u16, Value)| {
+        assert_eq!(status, 200, "{body}");
+        body["TableDescription"]["TableId"].as_str().expect("an id").to_owned()
+    };
+    let first = table_id(post(&nodes[0], ("create", 1), "CreateTable", &table).await);
+    for node in &nodes[1..] {
+        assert_eq!(table_id(post(node, ("create", 2), "CreateTable", &table).await), first);
+    }
+    let (status, _) = post(&nodes[1], ("create", 1), "CreateTable", &table).await;
+    assert_eq!(status, 400, "two first attempts are two calls");
+
+    settled_id(&nodes[0], "songs").await.expect("created");
+    assert_eq!(table_id(post(&nodes[0], ("delete", 1), "DeleteTable", &name).await), first);
+    assert_eq!(settled_id(&nodes[0], "songs").await, None);
+    assert_eq!(table_id(post(&nodes[1], ("delete", 2), "DeleteTable", &name).await), first);
+    assert_ne!(table_id(post(&nodes[0], ("again", 1), "CreateTable", &table).await), first);
+    let second = settled_id(&nodes[0], "songs").await.expect("created again");
+    assert_eq!(table_id(post(&nodes[2], ("delete", 3), "DeleteTable", &name).await), first);
+    assert_eq!(settled_id(&nodes[0], "songs").await, Some(second));
+
+    let retries = nodes.iter().map(|node| metric(node, "stator_recognized_retries_total"));
+    assert!(retries.sum::<u64>() >= 4);
+    for node in nodes {
+        node.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn no_attempt_changes_a_table_after_a_later_one() {
+    let node = empty_node().await;
+    let create: Request = new_table("songs").into();
+    let delete: Request = DeleteTable { table_name: "songs".to_owned() }.into();
+    let truncate: Request = TruncateTable::new("songs").into();
+    attempt(&node, (1, 2), &create).await.expect("created");
+    let created = settled_id(&node, "songs").await;
+    let listings = metric(&node, "stator_catalog_listings_total");
+
+    attempt(&node, (2, 1), &truncate).await.expect("truncated");
+    let emptied = settled_id(&node, "songs").await;
+    assert_ne!(emptied, created);
+    attempt(&node, (2, 2), &truncate).await.expect("answered");
+    assert_eq!(settled_id(&node, "songs").await, emptied);
+
+    attempt(&node, (3, 2), &delete).await.expect("deleted");
+    assert_eq!(settled_id(&node, "songs").await, None);
+    attempt(&node, (1, 1), &create).await.expect_err("it is late");
+    let lost = attempt(&node, (1, 3), &create).await.expect_err("the table is deleted");
+    assert_eq!(lost.kind(), ErrorKind::AnswerLost);
+    assert_eq!(settled_id(&node, "songs").await, None);
+
+    attempt(&node, (4, 1), &create).await.expect("created again");
+    let again = settled_id(&node, "songs").await.expect("it exists");
+    attempt(&node, (3, 1), &delete).await.expect_err("it is late");
+    assert_eq!(settled_id(&node, "songs").await, Some(again));
+    assert_eq!(metric(&node, "stator_catalog_listings_total"), listings, "calls are no records");
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_change_does_not_move_on_to_a_new_table_of_its_name() {
+    let node = empty_node().await;
+    let create: Request = new_table("songs").into();
+    attempt(&node, (1, 1), &create).await.expect("created");
+    settled_id(&node, "songs").await.expect("it exists");
+    let (tables, cx) = (&node.inner.tables, context(&node));
+    let old = tables.existing_table("songs", &cx).await.expect("read");
+    assert_eq!(tables.reread_table(&old, &cx).await.expect("read again").id, old.id);
+
+    let delete: Request = DeleteTable { table_name: "songs".to_owned() }.into();
+    attempt(&node, (2, 1), &delete).await.expect("deleted");
+    assert_eq!(settled_id(&node, "songs").await, None);
+    attempt(&node, (3, 1), &create).await.expect("created again");
+    let error = tables.reread_table(&old, &cx).await.expect_err("it is another table");
+    assert_eq!(error.kind(), ErrorKind::ResourceNotFound);
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_backup_is_created_restored_and_deleted_once() {
+    let node = empty_node().await;
+    attempt(&node, (1, 1), &new_table("songs").into()).await.expect("created");
+    settled_id(&node, "songs").await.expect("it exists");
+    let backup = |answer: Result<Answer>| match answer.expect("answered") {
+        Answer::CreateBackup(it) | Answer::DeleteBackup(it) => it,
+        other => panic!("{other:?}"),
+    };
+    let create: Request = CreateBackup::new("songs", "nightly").into();
+    let arn = backup(attempt(&node, (2, 1), &create).await).backup_arn;
+    until("the backup is available", async || {
+        let retried = backup(attempt(&node, (2, 2), &create).await);
+        assert_eq!(retried.backup_arn, arn);
+        retried.is_available
+    })
+    .await;
+    let records = || node.inner.service.records(&context(&node));
+    assert_eq!(records().count("backup").await.expect("counted"), 1);
+
+    let restore: Request = RestoreTableFromBackup::new(arn.as_str(), "copy").into();
+    for number in [1, 2] {
+        attempt(&node, (3, number), &restore).await.expect("restored");
+    }
+    settled_id(&node, "copy").await.expect("it exists");
+
+    let delete: Request = DeleteBackup::new(arn.as_str()).into();
+    attempt(&node, (4, 1), &delete).await.expect("deleted");
+    // As the cleanup does, sooner or later.
+    let (_, id) = arn.rsplit_once('/').expect("an id");
+    records().delete(record_key("backup", &format!("{id}/songs"))).await.expect("removed");
+    let deleted = backup(attempt(&node, (4, 2), &delete).await);
+    assert_eq!((deleted.backup_arn.as_str(), deleted.backup_name.as_str()), (&*arn, "nightly"));
+    attempt(&node, (2, 3), &create).await.expect_err("the backup is deleted");
+    assert_eq!(records().count("backup").await.expect("counted"), 0);
+    node.shutdown().await;
+}
