@@ -11,6 +11,11 @@ mod tests;
 /// In a call: the client's id for the request, which appears in logs and stays the same for
 /// retries. In an answer or error: the same id, or one that the node generated.
 pub const REQUEST_ID: &str = "stator-request-id";
+/// In a write: the number of the attempt, from 1. With it, [`REQUEST_ID`] identifies the call, and
+/// the node applies all its attempts once.
+pub const ATTEMPT: &str = "stator-attempt";
+/// In a health check: asks whether the node honors [`ATTEMPT`]. In its answer: `1` if it does.
+pub const REMEMBERS_CALLS: &str = "stator-remembers-calls";
 /// In a call: the maximum length of an error detail that the client's headers can hold, in bytes.
 pub const DETAIL_BYTES_MAX: &str = "stator-detail-bytes-max";
 /// In a call: the maximum length of an answer that the client accepts, in bytes.

@@ -56,6 +56,8 @@ pub(crate) use operations::OWN_ACTIONS;
 #[doc(hidden)]
 pub use operations::{Access, Memory, OperationKind, TypedRow};
 pub use operations::{Answer, Operation, Request};
+#[doc(hidden)]
+pub use options::WriteAttempt;
 pub use options::{AnswerDetails, RequestOptions};
 pub use placement::*;
 pub use reads::*;

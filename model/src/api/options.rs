@@ -3,6 +3,8 @@
 //! Programs build requests and answers with struct literals, so those types cannot gain fields. A
 //! new parameter of an existing operation becomes a field here.
 
+use std::sync::Arc;
+
 use super::{ConsumedCapacity, ReturnConsumedCapacity};
 
 /// The options of a request, beyond its own fields. An operation ignores those that do not apply.
@@ -18,6 +20,24 @@ use super::{ConsumedCapacity, ReturnConsumedCapacity};
 pub struct RequestOptions {
     /// How much the answer reports about the capacity that the request has consumed.
     pub return_consumed_capacity: ReturnConsumedCapacity,
+    /// The client sets this for its transport, if it may repeat the write.
+    #[doc(hidden)]
+    pub attempt: Option<WriteAttempt>,
+}
+
+/// An attempt of a write that its client may repeat after an unknown outcome.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WriteAttempt {
+    /// The id of the call, which is also its request id.
+    pub id: Arc<str>,
+    /// The number for the node. It is 1 until an attempt that a node remembers may have been
+    /// applied. `None` for a transaction, whose token identifies it.
+    pub number: Option<u32>,
+    /// How many attempts have failed, for any reason.
+    pub failures: u32,
+    /// Whether the client also repeats the write if the node remembers no calls.
+    pub is_always_repeated: bool,
 }
 
 impl RequestOptions {

@@ -5,6 +5,8 @@
 //! cause stays in its process: an error that another node raises needs an
 //! [`ErrorCode`](super::ErrorCode).
 
+use std::sync::Arc;
+
 use crate::expr::ExpressionKind;
 
 /// Why a request was refused.
@@ -48,4 +50,7 @@ pub enum Cause {
     BackupKeys,
     /// A client has no endpoint, or an invalid one.
     Endpoint,
+    /// A write may have been applied by a node that remembers its call `id`, so a numbered retry
+    /// does not apply it again.
+    RememberedCall { id: Arc<str> },
 }

@@ -35,6 +35,7 @@ use super::answers::{Outgoing, Reservation};
 use super::connections::ConnectionState;
 use super::grpc::{Answering, decode};
 
+mod attempts;
 mod methods;
 pub mod pages;
 
@@ -149,6 +150,9 @@ impl ClientService {
         let answer = async {
             let request = request?;
             cx.lists_shards_once = lists_shards_once(&request, &metadata);
+            if Effect::of(&request) == Effect::Write {
+                cx.call = self.identify(request.operation(), &extensions, &metadata, &cx).await?;
+            }
             let answer = self.entry.answer(&request, bytes, &cx).await?;
             let answer = to_message(answer, cx.consumed_capacity())?;
             let held = reserve_answer(&self.entry, conn, Effect::of(&request), answer.bytes())?;
@@ -201,14 +205,18 @@ impl ClientService {
         request: tonic::Request<impl Message + TryInto<S, Error = Error>>,
     ) -> Result<Response<StatementResponse>, Status> {
         let (metadata, extensions, message) = request.into_parts();
-        let cx = self.traced(self.context(&extensions, &metadata)?, &metadata);
+        let mut cx = self.traced(self.context(&extensions, &metadata)?, &metadata);
         let conn = ConnectionState::of_call(&extensions)?;
         let result = async {
             let bytes = message.encoded_len();
             let request: S =
                 self.entry.admit_decoding(bytes).and_then(|_permit| message.try_into())?;
+            let kind = request.kind();
+            let effect = Effect::of_access(request.access(kind.access()));
+            if effect == Effect::Write {
+                cx.call = self.identify(kind.name(), &extensions, &metadata, &cx).await?;
+            }
             let answer: StatementResponse = self.entry.execute(&request, bytes, &cx).await?.into();
-            let effect = Effect::of_access(request.access(request.kind().access()));
             let bytes = answer.encoded_len();
             Ok(response(answer, reserve_answer(&self.entry, conn, effect, bytes)?))
         };

@@ -13,6 +13,8 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Ready, ready};
 use futures::stream::BoxStream;
+use stator_model::key::hash64;
+use stator_proto::metadata::ATTEMPT;
 use stator_proto::rpc::{self, MessageOptions, Outbound, RawCodec};
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
@@ -40,11 +42,25 @@ pub enum Method<S> {
     ClientStream(ClientStreamFn<S>),
 }
 
+/// The hash of a request's encoded message. Calls that have a number of an attempt get it as an
+/// extension.
+#[derive(Clone)]
+pub(super) struct MessageHash(pub(super) [u8; 8]);
+
+impl MessageHash {
+    pub(super) fn of(message: &[u8]) -> Self {
+        Self(hash64(message).to_be_bytes())
+    }
+}
+
 /// Decodes the message of a request.
 pub(super) fn decode<T: prost::Message + Default>(
     request: Request<Bytes>,
 ) -> Result<Request<T>, Status> {
-    let (metadata, extensions, message) = request.into_parts();
+    let (metadata, mut extensions, message) = request.into_parts();
+    if metadata.contains_key(ATTEMPT) {
+        extensions.insert(MessageHash::of(&message));
+    }
     Ok(Request::from_parts(metadata, extensions, rpc::decode(message)?))
 }
 

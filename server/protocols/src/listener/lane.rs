@@ -25,6 +25,7 @@ use stator_proto::lane::{self, ALIVE_EVERY, CALLS_MAX, Call, KEY_HELLO, Kind, Ne
 use stator_proto::operation::{Effect, decode_request};
 use stator_proto::peer::v1::Operation;
 use stator_server_data::context::Caller;
+use stator_server_data::serve::retries::NamedAttempt;
 use stator_server_data::throttling::{Limit, overloaded};
 use stator_server_entry::Entry;
 use tokio::io::{AsyncReadExt, AsyncWrite};
@@ -35,6 +36,7 @@ use super::batching::poll_next_quietly;
 use super::budget::ArrivingCall;
 use super::client::{processing_time, reserve_answer};
 use super::connections::ConnectionState;
+use super::grpc::MessageHash;
 use super::incoming::{hang_up, unless_ended};
 
 /// No more calls are read while this many bytes of answers wait.
@@ -199,11 +201,11 @@ impl LaneService for ClientLane {
     }
 
     async fn answer(&self, call: Call) -> Self::Answer {
-        let Call { operation, left_ms, name, request, .. } = call;
-        let name = self.0.request_ids().given_or_made(std::str::from_utf8(&name).ok());
+        let Call { operation, left_ms, name: id, request, .. } = call;
+        let name = self.0.request_ids().given_or_made(std::str::from_utf8(&id).ok());
         let time = processing_time(Duration::from_millis(left_ms.into()));
         let cx = self.0.context(self.1.clone(), name, Some(time));
-        let cx = self.0.traced(cx, |_| None);
+        let mut cx = self.0.traced(cx, |_| None);
         let answer = async {
             let Some(operation) = operation.filter(|operation| lane::serves(*operation)) else {
                 return Err(Error::new(
@@ -212,7 +214,20 @@ impl LaneService for ClientLane {
                 ));
             };
             let bytes = request.len();
-            self.0.answer(&decode_request(operation, request)?, bytes, &cx).await
+            // A transaction has its token instead.
+            let is_remembered = matches!(
+                operation,
+                Operation::PutItem | Operation::UpdateItem | Operation::DeleteItem
+            );
+            let hash = is_remembered.then(|| MessageHash::of(&request));
+            let request = decode_request(operation, request)?;
+            if let Some(hash) = &hash {
+                // Retries use gRPC.
+                let (number, operation) = (Some(1), request.operation());
+                let attempt = NamedAttempt { id: &id, number, operation, request: &hash.0 };
+                cx.call = self.0.identify(attempt, &cx).await?;
+            }
+            self.0.answer(&request, bytes, &cx).await
         };
         (answer.await, cx.served_by().is_some())
     }

@@ -194,10 +194,11 @@ async fn routes(
     let peer = TableServer::<PeerServer<()>>::new(&service, peer::METHODS, messages);
     let of_peers = RequestBudget::new(0, node.metrics.clone());
     let clients = ClientAdmission { entry: entry.clone() };
+    let health_service = StreamAdmission::of_health(clients.clone()).guard(health_service);
     let routes = Routes::new(clients.clone().guard(client))
         .add_service(clients.clone().guard(region))
         .add_service(PeerAdmission { node: node.clone(), global: of_peers }.guard(peer))
-        .add_service(StreamAdmission::of_health(clients.clone()).guard(health_service))
+        .add_service(health::WithProbes { service: health_service, node: node.clone() })
         .add_service(StreamAdmission::of_reflection(clients.clone()).guard(reflection));
     Ok((http::add_to(routes, clients, options), reporter))
 }
