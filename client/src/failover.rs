@@ -172,12 +172,12 @@ impl Regions {
     async fn send(
         &self,
         mut request: Request,
-        wanted: RequestOptions,
+        mut wanted: RequestOptions,
         settings: CallSettings,
         may_move: bool,
     ) -> Result<Answered> {
         let is_write = Effect::of(&request) == Effect::Write;
-        let mut attempts = self.first().begin_attempts(&mut request, settings);
+        let mut attempts = self.first().begin_attempts(&mut request, &mut wanted, settings);
         let mut pinned = (!may_move).then_some(0);
         loop {
             let region = pinned.unwrap_or_else(|| self.health.lock().choose(is_write));
@@ -188,7 +188,7 @@ impl Regions {
             } else {
                 self.attempt(region, request.clone(), wanted.clone(), once).await
             };
-            let error = match result {
+            let error = match result.and_then(|it| attempts.accept(it).map_err(Error::from)) {
                 Ok(answered) => return Ok(answered),
                 Err(error) => error,
             };
@@ -202,6 +202,7 @@ impl Regions {
             let id: Arc<str> = error.request_id().unwrap_or_default().into();
             let retried = attempts.retry(error.into_inner(), self.first().jitter()).await;
             retried.map_err(|error| Error::of_request(error, id))?;
+            wanted.attempt = attempts.current();
         }
     }
 

@@ -17,12 +17,19 @@
 //! **certainly** did not reach the previous one, because no connection was made. While a
 //! connection is still being opened, the nodes are tried again until the deadline. For all other
 //! errors the [retry policy](crate::retry) decides.
+//!
+//! # Frozen nodes
+//! A node gets its first write only after it has answered a *probe*, a health check that also asks
+//! whether it remembers calls. While a write is pending, further probes show whether the node still
+//! runs. If it is silent for about three seconds, a write that the client may repeat is abandoned,
+//! and its retry goes to another node.
 
 mod any_node;
 mod builder;
 mod cluster;
 mod method;
 mod nodes;
+mod plan;
 mod regions;
 mod routes;
 mod security;
@@ -37,7 +44,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
-use stator_model::api::{AnswerDetails, ConsumedCapacity, RequestOptions, ReturnConsumedCapacity};
+use stator_model::api::{
+    AnswerDetails, ConsumedCapacity, RequestOptions, ReturnConsumedCapacity, WriteAttempt,
+};
 use stator_model::error::{Applied, Cause, Error, ErrorKind, Result, Retry};
 use stator_model::{Answer, Request};
 use stator_proto::operation::Effect;
@@ -48,8 +57,10 @@ use tokio::time::Instant;
 use self::any_node::Rpc;
 pub use self::builder::GrpcTransportBuilder;
 use self::nodes::{Node, Nodes};
+use self::plan::Plan;
 use self::routes::{Preference, RouteCache};
 use self::send::{NodeResponse, send};
+use crate::retry::attempts::reads_backup_store;
 use crate::transport::{CallOptions, Transport};
 
 /// Sends requests over gRPC, see [the module](self). Clones share connections and routes.
@@ -146,10 +157,12 @@ impl Transport for GrpcTransport {
         &'a self,
         request: &'a Request,
         options: CallOptions,
-        wanted: RequestOptions,
+        mut wanted: RequestOptions,
     ) -> BoxFuture<'a, Result<Answered>> {
         let shared = Arc::clone(&self.shared);
-        async move { shared.call(request, options, &wanted).await }.boxed()
+        // A transport in front of this one may have replaced the id.
+        let attempt = wanted.attempt.take().filter(|it| it.id == options.request_id);
+        async move { shared.call(request, options, &wanted, attempt.as_ref()).await }.boxed()
     }
 }
 
@@ -161,7 +174,7 @@ struct Unreachable {
     reason: String,
     /// The node is connected, but does not answer.
     is_silent: bool,
-    /// The connection is not open yet, and may still succeed.
+    /// The connection is not open yet, or its probe is not answered. It may still succeed.
     is_connecting: bool,
     has_failed_tls: bool,
     /// The TLS handshake has failed, and the node seems to use no TLS.
@@ -180,8 +193,11 @@ impl Shared {
         request: &Request,
         options: CallOptions,
         wanted: &RequestOptions,
+        attempt: Option<&WriteAttempt>,
     ) -> Result<Answered> {
         let effect = Effect::of(request);
+        // The client abandons other reads after a short time.
+        let needs_probe = effect == Effect::Write || reads_backup_store(request);
         let preference = self.routes.preference(request);
         let deadline = Instant::from_std(options.deadline);
         let mut reasons = Reasons::default();
@@ -196,8 +212,22 @@ impl Shared {
                 if deadline <= Instant::now() {
                     return Err(reasons.deadline_passed());
                 }
-                match send(&node, request, &options, wanted, by_lane, self.allows_stale).await {
-                    Ok(Some(response)) => return self.received(response, &preference, &node),
+                let planned = if needs_probe {
+                    Plan::new(&self.nodes, &node, attempt, Some(deadline)).await
+                } else {
+                    Ok(Plan::default())
+                };
+                let plan = planned.as_ref().copied().unwrap_or_default();
+                let stale = self.allows_stale;
+                let sent = match planned {
+                    Ok(_) => send(&node, request, &options, wanted, plan, by_lane, stale).await,
+                    Err(why) => Err(why),
+                };
+                match sent {
+                    Ok(Some(response)) => {
+                        let received = self.received(response, &preference, &node);
+                        return received.map_err(|error| plan.mark(error));
+                    }
                     Err(why) => {
                         is_any_connecting |= why.is_connecting;
                         node.report_failure();
@@ -214,7 +244,7 @@ impl Shared {
                     }
                     Ok(None) => {
                         node.report_failure();
-                        return Err(no_answer(effect, node.url()));
+                        return Err(plan.mark(no_answer(effect, node.url())));
                     }
                 }
             }

@@ -143,9 +143,9 @@ macro_rules! setters {
             self
         }
 
-        /// Sets whether to retry this write if it may have been applied. That is safe if applying
-        /// it twice does no harm, even with other writes in between. The default is the client's
-        /// retry policy.
+        /// Sets whether to retry this write if it may have been applied. If the node does not
+        /// remember calls, that is safe only if applying it twice does no harm, even with other
+        /// writes in between. The default is the client's [retry policy](crate::retry).
         pub fn resend_uncertain(mut self, resend: bool) -> Self {
             self.settings.resend_uncertain = Some(resend);
             self

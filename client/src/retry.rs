@@ -1,9 +1,16 @@
 //! When a failed request is sent again, and after which pause.
 //!
-//! The client retries reads, and writes that were certainly not applied. It retries a write with an
-//! unknown outcome only if the caller allows it, because even a plain put is not idempotent: a
-//! repeated put can overwrite another client's later write. A transaction has a token, which
-//! makes it idempotent, so the client always retries it.
+//! The client retries reads, and writes that were certainly not applied. It also retries a write
+//! with an unknown outcome, for up to five minutes, if the node remembers the call: all attempts
+//! then take effect once. From data format 9 on, nodes remember writes of items, batches, PartiQL,
+//! and the calls that create, delete and truncate tables, or create and delete backups.
+//!
+//! Other uncertain writes are retried only if the caller allows it, because even a plain put is not
+//! idempotent: a repeated put can overwrite another client's later write. A transaction has a
+//! token, which makes it idempotent, so the client always retries it.
+//!
+//! If no retry of an uncertain write succeeds, the error is uncertain. Only a failed condition of a
+//! remembered call proves that no attempt was applied.
 //!
 //! Pauses grow exponentially and are random ("full jitter"), so that clients that failed together
 //! do not retry together. If a pause would exceed the deadline, the error is returned at once.
@@ -64,13 +71,17 @@ pub struct RetryPolicy {
     /// The longest pause between two attempts, unless the database asks for a longer one.
     pub pause_max: Duration,
     /// How long one attempt of a read may take before another node is tried. Attempts of writes
-    /// have no such limit, because the outcome of an abandoned write is unknown. Nor have
+    /// have no such limit: they are abandoned only if their node stops answering. Nor have
     /// `describe_continuous_backups`, `list_stored_tables` and `verify_backup`, which can wait for
     /// the backup store.
     pub read_attempt_timeout: Duration,
-    /// Whether to retry writes that may have been applied. They may then be applied twice.
-    /// Transactions are retried in any case, and are applied only once.
+    /// Whether to retry writes that may have been applied, although the node does not remember
+    /// them. They may then be applied twice. Transactions are retried in any case, and are applied
+    /// only once.
     pub resend_uncertain_writes: bool,
+    /// Whether to retry writes that may have been applied, if the node remembers them. They are
+    /// applied only once.
+    pub resend_remembered_writes: bool,
 }
 
 impl Default for RetryPolicy {
@@ -81,6 +92,7 @@ impl Default for RetryPolicy {
             pause_max: Duration::from_secs(1),
             read_attempt_timeout: Duration::from_secs(2),
             resend_uncertain_writes: false,
+            resend_remembered_writes: true,
         }
     }
 }
@@ -108,15 +120,18 @@ impl RetryPolicy {
         self
     }
 
-    /// Sets whether to retry writes that may already have been applied.
+    /// Sets whether to retry all writes that may already have been applied, or none. By default,
+    /// the client retries those that the node remembers.
     #[must_use]
     pub fn with_resend_uncertain_writes(mut self, resend: bool) -> Self {
         self.resend_uncertain_writes = resend;
+        self.resend_remembered_writes = resend;
         self
     }
 
     /// Decides whether and when to retry a failed request. `attempt` counts from 1, `remaining` is
-    /// the time until the deadline, and `jitter` is a random number from 0 to 1.
+    /// the time until the deadline, and `jitter` is a random number from 0 to 1. The write counts as
+    /// one that the node does not remember.
     #[must_use]
     pub fn decide(
         &self,
@@ -128,7 +143,7 @@ impl RetryPolicy {
     ) -> Decision {
         let reads = effect == Effect::Read;
         let may_resend = error.applied() == Applied::No || reads || self.resend_uncertain_writes;
-        if attempt >= self.attempts_max || !may_resend {
+        if attempt >= self.attempts_max || !may_resend || error.kind() == ErrorKind::AnswerLost {
             return Decision::Stop;
         }
         let growing = self.backoff(attempt).mul_f64(jitter.clamp(0.0, 1.0));

@@ -72,7 +72,7 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Sends one request with [`RequestOptions`], and also returns the details that they ask for.
     /// [`Client`](crate::Client) sends every request by this method, so a transport that wraps
-    /// another one should forward it.
+    /// another one should forward it. Otherwise the client does not repeat uncertain writes.
     ///
     /// The default implementation uses [`call_with_capacity`](Transport::call_with_capacity).
     fn call_with<'a>(

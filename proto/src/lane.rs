@@ -14,6 +14,9 @@
 //! answer:  length 4 │ number 4 │ kind 1 │ the answer, or an ErrorDetail
 //! ```
 //!
+//! A write of one item counts as the first attempt of the call that its request id names. A retry of
+//! a write that may have been applied uses gRPC, which carries its number.
+//!
 //! When a node stops, it answers the calls that it has read, and then sends [`Kind::Goodbye`].
 //! Calls without an answer were not processed, and can be sent to another node. A call without an
 //! operation is a ping, which is answered at once.

@@ -32,7 +32,8 @@ struct Increment {
     count: u64,
 }
 
-/// Returns whether each scenario applies the write once without its bug, and twice with it.
+/// Returns whether each scenario applies the write twice with its bug. Without it, the client's retry
+/// must get the first answer.
 pub(crate) fn find_all() -> bool {
     PlantedBug::ALL.map(find) == [true; PlantedBug::ALL.len()]
 }
@@ -46,7 +47,7 @@ fn find(bug: PlantedBug) -> bool {
     });
     let is_found = matches!(
         (&sound, &broken),
-        (Ok(Increment { error: Some(_), count: 1 }), Ok(Increment { count: 2, .. }))
+        (Ok(Increment { error: None, count: 1 }), Ok(Increment { count: 2, .. }))
     );
     println!(
         "{bug:?}: {}\n  without it: {sound:?}\n  with it: {broken:?}",

@@ -46,6 +46,20 @@ pub(super) struct Endpoint {
     pub(super) has_uncertain_write: Cell<bool>,
 }
 
+/// Names an attempt as AWS's SDKs do, so that Stator applies a call once.
+struct AttemptName {
+    id: String,
+    /// It stays 1 while no attempt can have been applied.
+    number: u32,
+}
+
+impl AttemptName {
+    fn first() -> Self {
+        let id = format!("{:016x}{:016x}", stator_machine::random(), stator_machine::random());
+        Self { id, number: 1 }
+    }
+}
+
 /// Why a call has failed.
 pub(super) struct CallError {
     /// The type of DynamoDB's error, or empty.
@@ -205,18 +219,26 @@ impl Endpoint {
         body: Bytes,
     ) -> Result<Bytes, CallError> {
         let (mut wait, mut failing_since) = (Wait::at_most(Wait::LONG), None);
+        let mut name = AttemptName::first();
         loop {
-            let mut error = match self.attempt(service, operation, body.clone()).await {
+            let mut error = match self.attempt(service, operation, &name, body.clone()).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
             if error.is_outage && operation == BatchWriteItem::NAME {
                 self.has_uncertain_write.set(true);
             }
+            // The endpoint refuses further attempts of that call, so a new one begins.
+            let is_lost = error.is("AnswerLostException");
+            if is_lost {
+                name = AttemptName::first();
+            } else if error.is_outage || name.number > 1 {
+                name.number += 1;
+            }
             let call = format!("{operation} at {}", self.url(service));
             // For CreateTable, that is a limit which waiting does not lift.
             let is_final = operation == CreateTable::NAME && error.is("LimitExceededException");
-            if RETRIED.contains(&&*error.kind) && !is_final {
+            if is_lost || (RETRIED.contains(&&*error.kind) && !is_final) {
                 failing_since = None;
             } else if !error.is_outage
                 || !self.has_answered[service as usize].get()
@@ -238,6 +260,7 @@ impl Endpoint {
         &self,
         service: Service,
         operation: &str,
+        name: &AttemptName,
         body: Bytes,
     ) -> Result<Bytes, CallError> {
         let invalid = |why: String| CallError::without_answer(why, false);
@@ -255,6 +278,8 @@ impl Endpoint {
         let request = hyper::Request::post(self.url(service))
             .header("content-type", "application/x-amz-json-1.0")
             .header("x-amz-target", format!("{prefix}_20120810.{operation}"))
+            .header("amz-sdk-invocation-id", name.id.as_str())
+            .header("amz-sdk-request", format!("attempt={}", name.number))
             .body(HttpRequestBody::from(body));
         let mut request = request.map_err(|why| invalid(why.to_string()))?;
         AwsAuthorizer::new(&key, "dynamodb", &self.address.region)

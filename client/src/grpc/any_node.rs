@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _};
+use stator_model::api::WriteAttempt;
 use stator_model::error::{Applied, ErrorKind, Result};
+use stator_proto::channel::Channel;
 use stator_proto::metadata::ALLOWS_STALE;
 use stator_proto::operation::Effect;
 use stator_proto::rpc;
@@ -13,12 +15,18 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::metadata::MetadataValue;
 
 use super::method::{self, MethodRequest};
-use super::nodes::Nodes;
+use super::nodes::{Node, Nodes};
+use super::plan::Plan;
 use super::{Reasons, Shared, Unreachable, no_answer};
 
 /// How often all nodes are tried if each connection fails, and the pause in between.
 const ROUNDS: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(50);
+/// A read that would wait longer than this for a frozen node probes it first.
+const UNPROBED_MAX: Duration = Duration::from_secs(5);
+
+/// The answer of a node. `None` if it has not come in time.
+type NodeAnswer = Option<Result<tonic::Response<Bytes>, tonic::Status>>;
 
 /// A call that any node can serve.
 pub(super) struct Rpc<'a> {
@@ -33,6 +41,8 @@ pub(super) struct Rpc<'a> {
     pub(super) connecting_max: Option<Duration>,
     /// Whether a node without the catalog may answer, as with the routes for a stale read.
     pub(super) allows_stale: bool,
+    /// The attempt of a write that the caller may repeat.
+    pub(super) attempt: Option<&'a WriteAttempt>,
 }
 
 impl Shared {
@@ -45,6 +55,7 @@ impl Shared {
             request_timeout: Some(timeout),
             connecting_max: self.connecting_max,
             allows_stale: self.allows_stale,
+            attempt: None,
         }
     }
 }
@@ -64,25 +75,8 @@ impl Rpc<'_> {
 
     async fn response(&self, name: &'static str, message: Bytes) -> Result<Bytes> {
         let Self { effect, node_timeout, connecting_max, .. } = *self;
-        let send = |channel| {
-            let mut request = tonic::Request::new(message.clone());
-            if let Some(timeout) = self.request_timeout {
-                request.set_timeout(timeout);
-            }
-            if self.allows_stale {
-                request.metadata_mut().insert(ALLOWS_STALE, MetadataValue::from_static("1"));
-            }
-            let answer = timeout(node_timeout, method::call(channel, name, request));
-            async move {
-                match answer.await {
-                    Ok(Err(status)) if never_served(&status) => {
-                        Err(Unreachable::because(status.message()))
-                    }
-                    Ok(Err(status)) if has_timed_out(&status) => Ok(None),
-                    answer => Ok(answer.ok()),
-                }
-            }
-        };
+        let needs_probe =
+            effect == Effect::Write || (node_timeout > UNPROBED_MAX && self.nodes.has_several());
         let (mut reasons, mut answered) = (Reasons::default(), None);
         let mut left = connecting_max.unwrap_or(node_timeout);
         for round in 1.. {
@@ -92,7 +86,18 @@ impl Rpc<'_> {
                 // However short its timeout, a read tries each node.
                 let deadline =
                     begun.checked_add(left).filter(|_| effect == Effect::Write || round > 1);
-                let error = match node.with_channel(deadline, &send).await {
+                let planned = if needs_probe {
+                    Plan::new(self.nodes, &node, self.attempt, deadline).await
+                } else {
+                    Ok(Plan::default())
+                };
+                let plan = planned.as_ref().copied().unwrap_or_default();
+                let send = |channel| self.send_to(&node, channel, plan, name, message.clone());
+                let sent = match planned {
+                    Ok(_) => node.with_channel(deadline, send).await,
+                    Err(why) => Err(why),
+                };
+                let error = match sent {
                     Ok(Some(Ok(response))) => return Ok(response.into_inner()),
                     Ok(Some(Err(status))) => {
                         let error = from_status(&status, effect).error;
@@ -100,7 +105,7 @@ impl Rpc<'_> {
                         if ![ErrorKind::Unavailable, ErrorKind::UnknownOperation]
                             .contains(&error.kind())
                         {
-                            return Err(error);
+                            return Err(plan.mark(error));
                         }
                         error
                     }
@@ -117,7 +122,7 @@ impl Rpc<'_> {
                     }
                 };
                 if effect == Effect::Write && error.applied() != Applied::No {
-                    return Err(error);
+                    return Err(plan.mark(error));
                 }
                 answered = Some(error);
             }
@@ -129,6 +134,33 @@ impl Rpc<'_> {
             left = left.saturating_sub(begun.elapsed());
         }
         Err(answered.unwrap_or_else(|| reasons.no_node_reached()))
+    }
+
+    async fn send_to(
+        &self,
+        node: &Node,
+        channel: Channel,
+        plan: Plan<'_>,
+        name: &'static str,
+        message: Bytes,
+    ) -> Result<NodeAnswer, Unreachable> {
+        let mut request = tonic::Request::new(message);
+        if let Some(timeout) = self.request_timeout {
+            request.set_timeout(timeout);
+        }
+        if self.allows_stale {
+            request.metadata_mut().insert(ALLOWS_STALE, MetadataValue::from_static("1"));
+        }
+        plan.add_to(request.metadata_mut());
+        let answering = method::call(channel.clone(), name, request);
+        let watched = node.watch(channel, plan.patience, answering);
+        match timeout(self.node_timeout, watched).await.ok().flatten() {
+            Some(Err(status)) if never_served(&status) => {
+                Err(Unreachable::because(status.message()))
+            }
+            Some(Err(status)) if has_timed_out(&status) => Ok(None),
+            answer => Ok(answer),
+        }
     }
 }
 

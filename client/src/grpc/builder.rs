@@ -73,7 +73,8 @@ impl GrpcTransportBuilder {
     }
 
     /// Sets how long it may take to connect, before the next node is tried. The default is 1 s. A
-    /// slower TLS handshake continues, and is used if no other node is reached.
+    /// slower TLS handshake continues, and is used if no other node is reached. A node gets the
+    /// same time to answer its first probe, and at least twice as long while a write is pending.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout.min(Duration::from_secs(24 * 3600));
         self

@@ -1,10 +1,11 @@
 //! The known nodes: their connections, and whether they were reachable recently.
 
 mod channels;
+mod probes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use stator_model::backoff::Backoff;
@@ -16,6 +17,7 @@ use tokio::time::{Instant, timeout};
 use tonic::transport::Endpoint;
 
 use self::channels::ChannelSlot;
+use self::probes::ProbeSlot;
 
 /// The maximum length of an error detail, in bytes. The largest item fits.
 pub(super) const DETAIL_BYTES_MAX: usize = 1024 * 1024;
@@ -79,6 +81,16 @@ impl Nodes {
         let now = Instant::now();
         let avoided = nodes.extract_if(.., |node| node.is_avoided(now)).collect();
         Candidates { nodes: self, preferred, next: nodes.into_iter(), avoided: Some(avoided) }
+    }
+
+    /// Whether a request could go to another node.
+    pub(super) fn has_several(&self) -> bool {
+        self.seeds.len() > 1 || !self.discovered.lock().is_empty()
+    }
+
+    /// The timeout for connecting.
+    pub(super) const fn timeout(&self) -> Duration {
+        self.connections.timeout
     }
 
     /// Makes `endpoints` the discovered nodes, which closes the connections to nodes that have
@@ -148,6 +160,9 @@ pub(super) struct Node {
     lanes: Vec<Mutex<LaneSlot>>,
     turn: AtomicUsize,
     health: Mutex<Health>,
+    probes: Mutex<ProbeSlot>,
+    /// The number of calls that the node has answered.
+    answers: AtomicU64,
 }
 
 /// A lane, or the time of the next attempt to open one.
@@ -204,6 +219,8 @@ impl Node {
             lanes: (0..lanes).map(|_| Mutex::default()).collect(),
             turn: AtomicUsize::new(0),
             health: Mutex::default(),
+            probes: Mutex::default(),
+            answers: AtomicU64::new(0),
         })
     }
 
@@ -262,11 +279,14 @@ impl Node {
     /// Records that the node answered.
     pub(super) fn report_success(&self) {
         *self.health.lock() = Health::default();
+        self.answers.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Records that the node was unreachable or did not answer. It is avoided for a second, and
-    /// after each further failure for twice as long.
+    /// after each further failure for twice as long. It gets no write before it has answered a
+    /// probe.
     pub(super) fn report_failure(&self) {
+        self.probes.lock().answer = None;
         let mut health = self.health.lock();
         // Ignore failures while the node is already avoided, so that concurrent calls count one
         // outage only once.

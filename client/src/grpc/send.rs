@@ -26,6 +26,7 @@ use tonic::Status;
 use tonic::metadata::MetadataValue;
 
 use super::nodes::{DETAIL_BYTES_MAX, Node};
+use super::plan::Plan;
 use super::{Answered, Unreachable, method, undecodable_answer};
 use crate::transport::CallOptions;
 
@@ -44,17 +45,18 @@ pub(super) struct NodeResponse {
 /// Sends a request to a node and waits for the response. It uses a lane if `by_lane` is true, the
 /// request is suitable, and a lane is open. Lanes carry no [`RequestOptions`].
 ///
-/// `None` if the deadline has passed after the request was sent.
+/// `None` if the deadline has passed or the node has become silent, after the request was sent.
 pub(super) async fn send(
     node: &Arc<Node>,
     request: &Request,
     options: &CallOptions,
     wanted: &RequestOptions,
+    plan: Plan<'_>,
     by_lane: bool,
     allows_stale: bool,
 ) -> Result<Option<NodeResponse>, Unreachable> {
     let deadline = Instant::from_std(options.deadline);
-    if by_lane && *wanted == RequestOptions::default() && lane::takes(request) {
+    if by_lane && !plan.is_retry() && *wanted == RequestOptions::default() && lane::takes(request) {
         match node.lane() {
             Some(lane) => {
                 let sent = timeout_at(deadline, send_by_lane(&lane, request, options)).await;
@@ -67,9 +69,10 @@ pub(super) async fn send(
             None => {}
         }
     }
-    let send = |channel| async move {
-        let sent = send_by_grpc(channel, request, options, wanted, allows_stale);
-        timeout_at(deadline, sent).await.ok().transpose()
+    let send = |channel: Channel| async move {
+        let sent = send_by_grpc(channel.clone(), request, options, wanted, plan, allows_stale);
+        let watched = node.watch(channel, plan.patience, sent);
+        timeout_at(deadline, watched).await.ok().flatten().transpose()
     };
     // The future of a gRPC call is large, and requests on lanes would have to copy it.
     Box::pin(node.with_channel(Some(deadline), send)).await
@@ -80,6 +83,7 @@ async fn send_by_grpc(
     request: &Request,
     options: &CallOptions,
     wanted: &RequestOptions,
+    plan: Plan<'_>,
     allows_stale: bool,
 ) -> Result<NodeResponse, Unreachable> {
     let received = |status: Status| from_status(&status, Effect::of(request));
@@ -94,6 +98,7 @@ async fn send_by_grpc(
         return Ok(unsent(Ok(Err(too_large(request, message.len())))));
     }
     let mut call = with_metadata(request, message, options);
+    plan.add_to(call.metadata_mut());
     if allows_stale {
         call.metadata_mut().insert(metadata::ALLOWS_STALE, MetadataValue::from_static("1"));
     }
@@ -296,7 +301,7 @@ fn with_metadata(typed: &Request, message: Bytes, options: &CallOptions) -> toni
     if metadata::is_about_shards(typed) {
         metadata.insert(metadata::FOLLOWS_CHILDREN, MetadataValue::from_static("1"));
     }
-    // An id that is not a valid header value is omitted. It is only used in logs.
+    // An id that is not a valid header value is omitted. The client's own ids are valid.
     if let Some(id) = metadata::request_id_value(&options.request_id) {
         metadata.insert(metadata::REQUEST_ID, id);
     }
@@ -361,6 +366,20 @@ mod tests {
         change.deletion_protection = Some(true);
         let text = method(change).expect_err("no method has both changes");
         assert!(text.ends_with("send the changes one at a time"), "{text}");
+    }
+
+    /// A node recognizes a retry by the hash of these bytes.
+    #[test]
+    fn a_write_has_the_same_bytes_on_a_lane_and_over_grpc() {
+        use stator_model::api::{DeleteItem, PutItem, UpdateItem};
+        let key = stator_model::Item::from([("id".to_owned(), 1.into())]);
+        let put = PutItem { item: EncodedItem::encode(&key), ..PutItem::default() };
+        let update = UpdateItem { key: key.clone(), ..UpdateItem::default() };
+        let delete = DeleteItem { key, ..DeleteItem::default() };
+        for request in [Request::from(put), update.into(), delete.into()] {
+            let by_grpc = encode(&request, &RequestOptions::new()).unwrap().unwrap().message;
+            assert_eq!(stator_proto::operation::encode_request(request).unwrap().1, by_grpc);
+        }
     }
 
     #[test]

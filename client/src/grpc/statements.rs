@@ -1,8 +1,9 @@
-//! Runs statements of PartiQL. They go to the next node if one cannot serve. Only a transaction is
-//! repeated after an uncertain result, because it has a token.
+//! Runs statements of PartiQL. They go to the next node if one cannot serve. Writes are retried by
+//! the default [`RetryPolicy`].
 
 use std::time::Duration;
 
+use stator_model::api::WriteAttempt;
 use stator_model::error::Result;
 use stator_model::partiql::Statement;
 use stator_proto::operation::Effect;
@@ -10,12 +11,14 @@ use stator_proto::v1::{ExecuteStatementRequest, ExecuteTransactionRequest, State
 
 use super::GrpcTransport;
 use super::any_node::Rpc;
+use super::method::MethodRequest;
 use crate::entropy::Entropy;
 use crate::retry::RetryPolicy;
 use crate::retry::attempts::{Attempts, in_time};
 
 impl GrpcTransport {
-    /// Runs a statement of PartiQL, and returns one page of items. Each node gets `timeout`.
+    /// Runs a statement of PartiQL, and returns one page of items. For a read, each node gets
+    /// `timeout`. A write is retried by the default [`RetryPolicy`], until `timeout` has passed.
     ///
     /// # Errors
     /// Those of DynamoDB's `ExecuteStatement`.
@@ -25,8 +28,12 @@ impl GrpcTransport {
         timeout: Duration,
     ) -> Result<StatementResponse> {
         let is_read = Statement::parse(&request.statement, &[]).is_ok_and(|it| it.is_read());
-        let effect = if is_read { Effect::Read } else { Effect::Write };
-        Rpc { effect, ..self.shared.rpc(timeout) }.send(request).await
+        if is_read {
+            return self.shared.rpc(timeout).send(request).await;
+        }
+        let attempts = Attempts::new(RetryPolicy::default(), Effect::Write, timeout);
+        send_write(attempts, |left, attempt| self.send_attempt(request.clone(), left, attempt))
+            .await
     }
 
     /// Runs statements of PartiQL as one transaction. The request gets a token unless it has one.
@@ -39,26 +46,42 @@ impl GrpcTransport {
         request: ExecuteTransactionRequest,
         timeout: Duration,
     ) -> Result<StatementResponse> {
-        let send = |request: ExecuteTransactionRequest, left| {
-            let rpc = self.shared.rpc(left);
-            Rpc { effect: Effect::Write, connecting_max: None, ..rpc }.send(request)
-        };
+        let send = |request, left, attempt| self.send_attempt(request, left, attempt);
         send_with_token(request, timeout, send).await
+    }
+
+    /// Sends one attempt of a write. Each node that is tried gets all the time that is left.
+    async fn send_attempt<R: MethodRequest>(
+        &self,
+        request: R,
+        left: Duration,
+        attempt: Option<WriteAttempt>,
+    ) -> Result<R::Response> {
+        let (rpc, attempt) = (self.shared.rpc(left), attempt.as_ref());
+        Rpc { effect: Effect::Write, connecting_max: None, attempt, ..rpc }.send(request).await
     }
 }
 
-/// Sends a transaction until its result is known. `send` gets the time that is left.
+/// Gives a transaction a token, and sends it until its result is known.
 async fn send_with_token<T, F: Future<Output = Result<T>>>(
     mut request: ExecuteTransactionRequest,
     timeout: Duration,
-    send: impl Fn(ExecuteTransactionRequest, Duration) -> F,
+    send: impl Fn(ExecuteTransactionRequest, Duration, Option<WriteAttempt>) -> F,
+) -> Result<T> {
+    request.client_request_token.get_or_insert_with(|| Entropy::new().token());
+    let attempts = Attempts::with_token(RetryPolicy::default(), timeout);
+    send_write(attempts, |left, attempt| send(request.clone(), left, attempt)).await
+}
+
+/// Sends a write until it succeeds, or `attempts` end. `send` gets the time that is left.
+async fn send_write<T, F: Future<Output = Result<T>>>(
+    attempts: Attempts,
+    send: impl Fn(Duration, Option<WriteAttempt>) -> F,
 ) -> Result<T> {
     let entropy = Entropy::new();
-    request.client_request_token.get_or_insert_with(|| entropy.token());
-    let mut attempts = Attempts::with_token(RetryPolicy::default(), timeout);
+    let mut attempts = attempts.with_id(|| entropy.request_id());
     loop {
-        // Each node that is tried gets all the time that is left.
-        let sending = send(request.clone(), attempts.time_left());
+        let sending = send(attempts.time_left(), attempts.current());
         match in_time(sending, attempts.deadline(), Effect::Write).await {
             Ok(answer) => return Ok(answer),
             Err(error) => attempts.retry(error, entropy.fraction()).await?,
@@ -81,7 +104,7 @@ mod tests {
     /// transaction was applied according to its error.
     async fn after(errors: &[&Error]) -> (usize, Option<Applied>) {
         let tokens = RefCell::new(Vec::new());
-        let send = |request: ExecuteTransactionRequest, _| {
+        let send = |request: ExecuteTransactionRequest, _, _| {
             let mut tokens = tokens.borrow_mut();
             tokens.push(request.client_request_token.expect("a token"));
             assert_eq!(tokens.first(), tokens.last());
@@ -104,7 +127,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn all_attempts_share_the_timeout() {
-        let send = async |_, _| {
+        let send = async |_, _, _| {
             sleep(TIMEOUT * 2 / 3).await;
             Err::<(), _>(Error::uncertain("lost"))
         };

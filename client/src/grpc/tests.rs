@@ -5,6 +5,7 @@ mod connecting;
 mod fake;
 mod large_requests;
 mod moving_nodes;
+mod repeats;
 mod routing;
 
 use std::time::Instant as StdInstant;
@@ -203,6 +204,7 @@ async fn a_connection_that_breaks_makes_a_write_uncertain() {
     let node = Fake::start().await;
     let broken = resetting_endpoint().await;
     let transport = transport(&[&broken, &node.endpoint]);
+    transport.shared.nodes.assume_probed(false);
     let error = call(&transport, put("a")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Uncertain, "{error}");
     assert_eq!(node.take_calls().len(), 0, "it must not be sent again");

@@ -105,3 +105,10 @@ fn no_pause_reaches_past_the_deadline() {
     let decision = policy.decide(&at_once, Effect::Read, 1, Duration::ZERO, 0.0);
     assert_eq!(decision, Decision::Stop);
 }
+
+#[test]
+fn a_lost_answer_is_never_retried() {
+    let eager = RetryPolicy::default().with_resend_uncertain_writes(true);
+    let lost = error(ErrorKind::AnswerLost);
+    assert_eq!(eager.decide(&lost, Effect::Write, 1, LONG, 0.5), Decision::Stop);
+}

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use rustix::process::Signal;
 use serde_json::Value;
 use stator::{Client, GrpcTransport, KeyType};
-use stator_test_support::cluster::cluster;
+use stator_test_support::cluster::{Cluster, cluster};
 
 use stator_test_support::process::{
     Database, Node, PATIENCE, Running, directory, eventually, signal,
@@ -41,17 +41,18 @@ fn cancelled_requests_do_not_end_those_of_other_callers() {
             let client = &client;
             join_all((0..4).map(move |n| put(client, format!("{name} {n}"), PATIENCE)))
         };
-        let short_timeout_puts = join_all((0..CANCELLING_CALLERS).map(|caller| {
+        // These are reads, because a node that has missed a request gets no further writes.
+        let short_timeout_gets = join_all((0..CANCELLING_CALLERS).map(|caller| {
             let client = &client;
             async move {
                 for _ in 0..CANCELLED_REQUESTS / CANCELLING_CALLERS {
-                    let result = put(client, format!("impatient {caller}"), SHORT_TIMEOUT).await;
-                    result.expect_err("the node is paused");
+                    let get = client.get_item().table_name("music").key("id", caller.to_string());
+                    get.timeout(SHORT_TIMEOUT).send().await.expect_err("the node is paused");
                 }
             }
         }));
         let later = async {
-            short_timeout_puts.await;
+            short_timeout_gets.await;
             let continued = async { signal(node.process.pid(), Signal::CONT) };
             tokio::join!(long_timeout_puts("late"), continued).0
         };
@@ -84,4 +85,23 @@ fn a_new_table_is_usable_at_once_while_a_node_is_paused() {
     });
     signal(paused, Signal::CONT);
     assert_eq!(used.expect("the table was used")["count"], 1);
+}
+
+#[test]
+fn a_write_and_a_load_succeed_although_the_first_endpoint_is_paused() {
+    let cluster = Cluster::start(&[]);
+    cluster.create_table();
+    let database = &cluster.database;
+    let items: Vec<_> = (0..200).map(|n| format!("{{\"artist\":\"{n}\"}}\n")).collect();
+    std::fs::write(database.dir().join("items.jsonl"), items.concat()).expect("written");
+    let run = |line: &str| database.run(&Vec::from_iter(line.split('|')));
+    let paused = cluster.pids()[0];
+    signal(paused, Signal::STOP);
+    let added = run(r#"item|update|music|a|--update|ADD n :one|--values|{":one":1}|--timeout|60"#);
+    let loaded = run("load|music|items.jsonl|--timeout|60");
+    signal(paused, Signal::CONT);
+    added.ok();
+    loaded.ok();
+    assert_eq!(run("item|get|music|a").json()["n"], 1);
+    assert_eq!(cluster.count(), 201);
 }
