@@ -10,12 +10,17 @@
 
 /// Defines the enum together with the list of its variants, so that the tests miss no bug.
 macro_rules! mutations {
-    ($($(#[$doc:meta])* $name:ident,)* ; $($(#[$other_doc:meta])* $other:ident,)*) => {
+    (
+        $($(#[$doc:meta])* $name:ident,)* ;
+        $($(#[$other_doc:meta])* $other:ident,)* ;
+        $($(#[$directed_doc:meta])* $directed:ident,)*
+    ) => {
         /// A bug that can be planted, with the rule that it breaks.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Mutation {
             $($(#[$doc])* $name,)*
             $($(#[$other_doc])* $other,)*
+            $($(#[$directed_doc])* $directed,)*
         }
 
         impl Mutation {
@@ -24,6 +29,9 @@ macro_rules! mutations {
             /// The bugs that the random combinations of whole nodes must find.
             #[doc(hidden)]
             pub const IN_WHOLE_NODES: &[Self] = &[$(Self::$other),*];
+            /// The bugs that directed runs of whole nodes must find.
+            #[doc(hidden)]
+            pub const IN_DIRECTED_RUNS: &[Self] = &[$(Self::$directed),*];
         }
     };
 }
@@ -31,12 +39,6 @@ macro_rules! mutations {
 mutations! {
     /// R1: proposals of a deposed leader are forwarded, accepted and applied.
     NoAuthority,
-    /// R92: an entry does not record the calls of its writes.
-    CallNotRecorded,
-    /// R92: the upper child of a split gets no records of calls.
-    CallsNotCopied,
-    /// R93: an attempt writes although a later one has set its fence.
-    FenceIgnored,
     /// R2: a follower breaks its promise not to vote or campaign during the leader's lease.
     NoPromise,
     /// R3: a leader keeps its lease during a leadership transfer.
@@ -198,8 +200,6 @@ mutations! {
     CancelledWithoutToken,
     /// R53: a commit does not store its token.
     TokenNotStored,
-    /// R53: a prepare does not look the token up.
-    PrepareIgnoresToken,
     /// R53: a new leader trusts its filter, which lacks the tokens of earlier leaders.
     FilterTrustedEarly,
     /// R54: the replicas of a deleted table are removed without closing its partitions.
@@ -283,6 +283,15 @@ mutations! {
     ClosingForgotten,
     /// The first table that wants a node's slot for splits always gets it.
     SplitsWithoutTurns,
+    ;
+    /// R53: a prepare does not look the token up.
+    PrepareIgnoresToken,
+    /// R92: an entry does not record the calls of its writes.
+    CallNotRecorded,
+    /// R92: the upper child of a split gets no records of calls.
+    CallsNotCopied,
+    /// R93: an attempt writes although a later one has set its fence.
+    FenceIgnored,
 }
 
 #[cfg(feature = "mutations")]

@@ -244,7 +244,9 @@ impl Cluster {
         | Step::Rebuild(number)
         | Step::Join(number)
         | Step::FoundRegion(number)
-        | Step::Pause(number, _)) = step;
+        | Step::Pause(number, _)
+        | Step::PauseWithClocks(number, _)
+        | Step::SkipTime(number, _)) = step;
         if !self.nodes.iter().any(|node| node.number == number) {
             self.nodes.push(self.new_node(number, matches!(step, Step::FoundRegion(_))));
         }
@@ -262,6 +264,10 @@ impl Cluster {
                 node.start(&self.world, &self.reports);
             }
             Step::Pause(_, is_paused) => node.pause(is_paused),
+            Step::PauseWithClocks(_, is_paused) => {
+                node.host.as_mut().expect("a running node").pause_with_clocks(is_paused);
+            }
+            Step::SkipTime(_, time) => node.host.as_mut().expect("a running node").skip_time(time),
         }
     }
 

@@ -9,14 +9,15 @@ use stator_test_workload::runner::{Runner, Trial, verdict};
 
 use crate::{
     SEEDS, distant_snapshot, feeds, isolation, jobs, losses, mixed, mutations, outdated_record,
-    replay, routes, run_seeds, triggers, unreachable_leader, unrecorded_split, vectors,
+    replay, retries, routes, run_seeds, triggers, unreachable_leader, unrecorded_split, vectors,
     write_trace, zones,
 };
 
 const USAGE: &str = "\
 expected parts of the names that --list shows, or one of these commands:
   SCENARIO FROM TO         the seeds from FROM to below TO of seeds, losses, jobs, feeds, vectors,
-                           triggers, zones or mixed; jobs and losses split their table from 1000000 on
+                           triggers, zones, retries or mixed; jobs and losses split their table
+                           from 1000000 on
   jobs schedules FROM TO   the same for scheduled backups
   jobs calls [NUMBER]      each call of the store, or this one, fails in a run of its own
   jobs splits              a short run of jobs with splits
@@ -58,10 +59,14 @@ fn tests() -> Vec<Trial> {
         test("vectors", || vectors::run_seeds(vectors::SEEDS)),
         test("triggers", || triggers::run_seeds(triggers::SEEDS)),
         test("zones", || zones::run_seeds(zones::SEEDS)),
+        test("retries::seeds", || retries::run_seeds(retries::SEEDS)),
+        test("retries::expiry", retries::check_expiry),
         test("distant_snapshot", distant_snapshot::run),
         // It also checks the scenario without its planted bug, so it is not ignored.
         test("mutations::unrecorded_split", unrecorded_split::run),
         test("mutations::routing", mutations::find_all).with_ignored_flag(true),
+        test("mutations::all_are_tried", retries::bugs::all_are_tried),
+        test("mutations::retries", retries::bugs::find_all).with_ignored_flag(true),
         test("mutations::jobs", jobs::find_bugs).with_ignored_flag(true),
     ]
 }
@@ -131,6 +136,7 @@ fn parse(words: &[&str]) -> Result<Option<Scenario>, String> {
         ["vectors", from, to] => with_seeds(vectors::run_seeds, from, to)?,
         ["triggers", from, to] => with_seeds(triggers::run_seeds, from, to)?,
         ["mixed", from, to] => with_seeds(mixed::run_seeds, from, to)?,
+        ["retries", from, to] => with_seeds(retries::run_seeds, from, to)?,
         ["zones", from, to] => with_seeds(zones::run_seeds, from, to)?,
         _ => return Err(USAGE.to_owned()),
     };

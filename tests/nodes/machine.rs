@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use stator_machine::net::{SimulatedListener, SimulatedSocket};
-use stator_machine::{Machine, MachineFuture, enter};
+use stator_machine::{Machine, MachineFuture, enter, simulated};
 use stator_model::sync::Mutex;
 use stator_sim::rng::Rng;
 use tokio::runtime::{Builder, Runtime};
@@ -29,6 +29,8 @@ const BEGIN_MS: u64 = 1_700_000_000_000;
 /// The virtual clock, random numbers, trace and network that all simulated machines share.
 pub(crate) struct World {
     now_ns: AtomicU64,
+    /// How far the clocks of the host that runs are ahead of `now_ns`.
+    host_ahead_ns: AtomicI64,
     rng: Mutex<Rng>,
     trace: Mutex<Trace>,
     pub(crate) network: Network,
@@ -47,6 +49,7 @@ impl World {
         let trace = Trace { lines: keeps_trace.then(Vec::new), ..Trace::default() };
         Arc::new(Self {
             now_ns: AtomicU64::new(1_000_000_000),
+            host_ahead_ns: AtomicI64::new(0),
             rng: Mutex::new(Rng::new(seed)),
             trace: Mutex::new(trace),
             network: Network::default(),
@@ -56,6 +59,12 @@ impl World {
     /// The time at which the current tick began.
     pub(crate) fn now_ns(&self) -> u64 {
         self.now_ns.load(Relaxed)
+    }
+
+    /// The time of the network, also within a tick. It never stops or skips. 0 outside a host.
+    pub(crate) fn network_ns(&self) -> u64 {
+        let ahead_ns = self.host_ahead_ns.load(Relaxed);
+        simulated().map_or(0, |machine| machine.monotonic_ns().saturating_add_signed(-ahead_ns))
     }
 
     /// Returns a random number below this limit.
@@ -101,6 +110,7 @@ pub(crate) struct Host {
     runtime: Runtime,
     machine: Arc<HostMachine>,
     is_paused: bool,
+    are_clocks_stopped: bool,
     /// How many ticks the process has missed while it was paused.
     missed: u32,
     until: Instant,
@@ -117,6 +127,8 @@ struct HostMachine {
     /// world's clock is used.
     is_running: AtomicBool,
     wall_offset_ms: AtomicI64,
+    /// The time that all its clocks have skipped, less the time for which they were stopped.
+    ahead_ns: AtomicI64,
 }
 
 impl Host {
@@ -137,12 +149,17 @@ impl Host {
             begin: (world.now_ns(), until),
             is_running: AtomicBool::new(false),
             wall_offset_ms: AtomicI64::new(wall_offset_ms),
+            ahead_ns: AtomicI64::new(0),
         });
         runtime.spawn(process);
-        Self { runtime, machine, is_paused: false, missed: 0, until }
+        Self { runtime, machine, is_paused: false, are_clocks_stopped: false, missed: 0, until }
     }
 
     fn tick(&mut self) {
+        if self.are_clocks_stopped {
+            self.machine.ahead_ns.fetch_sub(TICK_NS as i64, Relaxed);
+            return;
+        }
         self.until += TICK;
         if self.is_paused {
             self.missed += 1;
@@ -150,6 +167,7 @@ impl Host {
         }
         let (missed, until) = (std::mem::take(&mut self.missed), self.until);
         self.machine.is_running.store(true, Relaxed);
+        self.machine.publish_clocks();
         let entered = enter(self.machine.clone());
         self.runtime.block_on(async {
             if missed > 0 {
@@ -167,6 +185,20 @@ impl Host {
         self.is_paused = is_paused;
     }
 
+    /// Stops the process together with its clocks, as in a paused virtual machine, or lets it
+    /// continue. The clocks stay behind.
+    pub(crate) fn pause_with_clocks(&mut self, is_paused: bool) {
+        self.are_clocks_stopped = is_paused;
+    }
+
+    /// Moves all clocks ahead. The process sees a pause, which costs the simulation no ticks.
+    pub(crate) fn skip_time(&mut self, time: Duration) {
+        let ticks = u32::try_from(time.as_millis()).expect("a time of some days at most");
+        self.until += TICK * ticks;
+        self.missed += ticks;
+        self.machine.ahead_ns.fetch_add(i64::from(ticks) * TICK_NS as i64, Relaxed);
+    }
+
     /// Changes the wall clock.
     pub(crate) fn set_wall_offset_ms(&self, offset_ms: i64) {
         self.machine.wall_offset_ms.store(offset_ms, Relaxed);
@@ -175,15 +207,23 @@ impl Host {
     /// Simulates a crash: closes the host's connections and drops all of its tasks.
     pub(crate) fn kill(self) {
         self.machine.world.network.close_all(self.machine.number);
+        self.machine.publish_clocks();
         let _entered = enter(self.machine);
         drop(self.runtime);
+    }
+}
+
+impl HostMachine {
+    /// Lets the network convert this host's time. Call this before the host runs.
+    fn publish_clocks(&self) {
+        self.world.host_ahead_ns.store(self.ahead_ns.load(Relaxed), Relaxed);
     }
 }
 
 impl Machine for HostMachine {
     fn monotonic_ns(&self) -> u64 {
         if !self.is_running.load(Relaxed) {
-            return self.world.now_ns();
+            return self.world.now_ns().saturating_add_signed(self.ahead_ns.load(Relaxed));
         }
         let (begin_ns, begin) = self.begin;
         begin_ns + u64::try_from(begin.elapsed().as_nanos()).unwrap_or(u64::MAX)

@@ -36,8 +36,9 @@
 //! [`distant_snapshot`]: the bytes that a snapshot keeps in flight.
 //! [`isolation`]: writes on a node that reaches no other one.
 //! [`unreachable_leader`]: requests on nodes that do not reach their leader.
+//! [`retries`]: the retries of SDKs, late writes, and strong reads while clocks stop.
 //! [`mutations`]: the bugs planted in routing.
-//! [`scenario`] runs these fourteen.
+//! [`scenario`] runs these fifteen.
 
 #![allow(clippy::print_stdout)]
 
@@ -56,6 +57,7 @@ mod mutations;
 mod network;
 mod outdated_record;
 mod process;
+mod retries;
 mod round;
 mod routes;
 mod scenario;

@@ -220,7 +220,7 @@ struct PipeState {
 impl Pipe {
     fn send(&self, bytes: &[u8]) {
         let world = &self.world;
-        let due_ns = now_ns() + (1 + world.below(3) + self.delay_ms) * 1_000_000;
+        let due_ns = world.network_ns() + (1 + world.below(3) + self.delay_ms) * 1_000_000;
         let mut state = self.state.lock();
         state.last_due_ns = state.last_due_ns.max(due_ns);
         let due_ns = state.last_due_ns;
@@ -265,15 +265,11 @@ impl Socket {
     }
 }
 
-fn now_ns() -> u64 {
-    stator_machine::simulated().map_or(0, |machine| machine.monotonic_ns())
-}
-
 impl SimulatedSocket for Socket {
     fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let is_cut = self.input.world.network.is_cut(self.input.link);
         let mut state = self.input.state.lock();
-        let now_ns = now_ns();
+        let now_ns = self.input.world.network_ns();
         match state.chunks.front() {
             Some((due_ns, _)) if !is_cut && *due_ns <= now_ns => Poll::Ready(Ok(())),
             Some((due_ns, _)) if !is_cut => {
@@ -293,7 +289,7 @@ impl SimulatedSocket for Socket {
     fn try_read(&self, buf: &mut [u8], is_peek: bool) -> io::Result<usize> {
         let is_cut = self.input.world.network.is_cut(self.input.link);
         let mut state = self.input.state.lock();
-        let now_ns = now_ns();
+        let now_ns = self.input.world.network_ns();
         let Some((due_ns, chunk)) = state.chunks.front_mut() else {
             return Err(ErrorKind::WouldBlock.into());
         };

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 use object_store::ObjectStore;
 use stator::{Client, KeyType, StreamView};
@@ -35,6 +36,10 @@ pub(crate) enum Step {
     FoundRegion(u8),
     /// The process stops for a while, or continues.
     Pause(u8, bool),
+    /// The same, but the node's clocks stop too, so it does not notice the pause.
+    PauseWithClocks(u8, bool),
+    /// All clocks of the node move ahead. A restart sets them back.
+    SkipTime(u8, Duration),
 }
 
 /// The steps that follow the current tick.

@@ -44,6 +44,16 @@ impl Connection {
 
     /// Sends a request once, and reads its response. Connects first if necessary.
     pub async fn post(&mut self, operation: &str, body: &Value) -> Result<Response, Failure> {
+        self.post_with(operation, "", body).await
+    }
+
+    /// Like [`Connection::post`], with further lines of headers. Each ends with CRLF.
+    pub async fn post_with(
+        &mut self,
+        operation: &str,
+        headers: &str,
+        body: &Value,
+    ) -> Result<Response, Failure> {
         let deadline = Instant::now() + self.timeout;
         let mut stream = if let Some(stream) = self.stream.take() {
             stream
@@ -56,7 +66,7 @@ impl Connection {
         let request = format!(
             "POST / HTTP/1.1\r\nHost: {}\r\nContent-Type: application/x-amz-json-1.0\r\n\
              X-Amz-Target: DynamoDB{service}_20120810.{operation}\r\n\
-             Content-Length: {}\r\n\r\n{body}",
+             {headers}Content-Length: {}\r\n\r\n{body}",
             self.address,
             body.len()
         );
