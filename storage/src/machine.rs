@@ -53,6 +53,8 @@ pub struct Draft {
     pub wall_ms: u64,
     /// The data of the evaluator, opaque to consensus.
     pub payload: Vec<u8>,
+    /// About the bytes that sealing will add to the payload.
+    pub pending_bytes: usize,
     /// The number of requests that have added to the payload.
     pub writes: u32,
 }
@@ -61,7 +63,7 @@ impl Draft {
     /// An empty draft.
     #[must_use]
     pub const fn new(index: u64, term: u64, wall_ms: u64) -> Self {
-        Self { index, term, wall_ms, payload: Vec::new(), writes: 0 }
+        Self { index, term, wall_ms, payload: Vec::new(), pending_bytes: 0, writes: 0 }
     }
 
     /// Whether there is nothing to propose.

@@ -202,7 +202,8 @@ impl<E: Evaluator, T> Group<E, T> {
         {
             // Use the entry's actual size if it exceeds the estimates: the item images of an update
             // can be larger than estimated.
-            let with_next = reserved.max(draft.payload.len()).saturating_add(weight);
+            let with_next =
+                reserved.max(draft.payload.len() + draft.pending_bytes).saturating_add(weight);
             if reserved > 0 && with_next > cx.config.entry_bytes_max {
                 break;
             }

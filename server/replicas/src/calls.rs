@@ -20,7 +20,7 @@ use stator_model::limits::REMEMBERED_WRITES_MAX;
 use stator_model::{Error, ErrorKind};
 use stator_storage::engine::{Engine, Reader};
 use stator_storage::partition::calls::{
-    CallGap, CallIndex, CallStep, CallTicket, KeptAnswer, Outdated, WriteId,
+    CallGap, CallIndex, CallStep, CallTicket, KeptAnswer, OldRecords, Retention, WriteId,
 };
 use stator_storage::partition::evaluator::overtaken;
 use stator_storage::partition::generation::GenerationTicket;
@@ -44,7 +44,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct IndexedCalls(Arc<Mutex<(CallIndex, Option<GenerationTicket>)>>);
 
 /// What a partition knows about the earlier attempts of a retry.
-pub struct Recalled {
+pub struct RetryLookup {
     /// For each key, the answer of the attempt that has written its item.
     pub answers: Vec<Option<KeptAnswer>>,
     /// Lets the retry write the other items. `None` if none is left.
@@ -71,28 +71,28 @@ impl Calls {
         call: CallAttempt,
         keys: &[Key],
         deadline_ns: u64,
-    ) -> Result<Recalled, Failure> {
-        let (answers, _) = self.search(replica, call, keys, 0).await?;
+    ) -> Result<RetryLookup, Failure> {
+        let (answers, _) = self.search(replica, call, keys, 0, deadline_ns).await?;
         let missing = keys.iter().zip(&answers).filter(|(_, answer)| answer.is_none());
         let missing: Vec<_> = missing.map(|(key, _)| key.clone()).collect();
         if missing.is_empty() {
-            return Ok(Recalled { answers, ticket: None });
+            return Ok(RetryLookup { answers, ticket: None });
         }
         let request = PartitionRequest::Calls(CallStep::Fence(call, missing));
         let fence = match self.transactions.submit(replica, request, deadline_ns).await? {
             PartitionOutcome::Fenced(fence) => fence.ok_or_else(overtaken)?,
             _ => return Err(Failure::unexpected()),
         };
-        let (again, gap) = self.search(replica, call, keys, fence.index()).await?;
+        let (again, gap) = self.search(replica, call, keys, fence.index(), deadline_ns).await?;
         // A record may have expired since the first search.
         let answers: Vec<_> = answers.into_iter().zip(again).map(|(a, b)| a.or(b)).collect();
         if answers.iter().all(Option::is_some) {
-            return Ok(Recalled { answers, ticket: None });
+            return Ok(RetryLookup { answers, ticket: None });
         }
         if gap.losses < losses_before(fence.index()) || gap.until_ms > self.expired_before_ms() {
             return Err(forgotten().into());
         }
-        Ok(Recalled { answers, ticket: Some(CallTicket { id: call.id, fence: Some(fence) }) })
+        Ok(RetryLookup { answers, ticket: Some(CallTicket { id: call.id, fence: Some(fence) }) })
     }
 
     /// Searches the applied entries, which include `index`. Also returns the gap after the search.
@@ -102,12 +102,18 @@ impl Calls {
         call: CallAttempt,
         keys: &[Key],
         index: u64,
+        deadline_ns: u64,
     ) -> Result<(Vec<Option<KeptAnswer>>, CallGap), Failure> {
         let writes: Vec<_> = keys.iter().map(|key| WriteId::new(call.id, key)).collect();
-        self.with_index(replica, index, move |calls, reader, spec| {
+        let found = self.with_index(replica, index, move |calls, reader, spec| {
             Ok((calls.find(reader, spec, &writes)?, gap_of(reader, spec)?))
-        })
-        .await
+        });
+        // A new leader may need long for its index. That work continues for the next attempt.
+        let runtime = &self.transactions.runtime;
+        let left = Duration::from_nanos(deadline_ns.saturating_sub(runtime.clock.monotonic_ns()));
+        let late =
+            || Error::uncertain("The search for earlier attempts of this call has timed out");
+        runtime.timeout(left, found).await.ok_or_else(late)?
     }
 
     /// Runs `read` on a thread that may block, with an index of all applied entries. These include
@@ -185,18 +191,23 @@ impl Calls {
             return Ok(());
         }
         // Only what has expired by now, so that the visit ends under load.
-        let limits = (self.expired_before_ms(), REMEMBERED_WRITES_MAX);
+        let from_ms = self.expired_before_ms();
+        let now_ms = transactions.service.agreed_ms();
+        let limits = Retention {
+            now_ms: now_ms.unwrap_or_else(|| transactions.runtime.clock.wall_ms()),
+            from_ms: now_ms.map_or(0, |_| from_ms),
+            writes_max: REMEMBERED_WRITES_MAX,
+        };
         loop {
             let found = self.with_index(replica, 0, move |calls, reader, spec| {
                 Ok((calls.outdated(reader, spec, limits, count)?, gap_of(reader, spec)?))
             });
-            let (Outdated { keys, gap_until_ms }, stored) = match found.await {
+            let (OldRecords { keys, gap_until_ms }, stored) = match found.await {
                 Ok(found) => found,
                 Err(Failure::Error(error)) => return Err(error.to_string()),
                 Err(_) => return Ok(()),
             };
-            let lost_at_ms = transactions.service.agreed_ms().filter(|_| stored.losses < losses);
-            let gap = match lost_at_ms {
+            let gap = match now_ms.filter(|_| stored.losses < losses) {
                 Some(now_ms) => CallGap { losses, until_ms: gap_until_ms.max(now_ms) },
                 None if keys.is_empty() => return Ok(()),
                 None => CallGap { until_ms: gap_until_ms, ..stored },
@@ -224,7 +235,6 @@ fn forgotten() -> Error {
     Error::new(
         ErrorKind::AnswerLost,
         "An earlier attempt of this call may have been applied: its partition has lost writes, or \
-         has had too many to remember. This attempt changed nothing. Read the item before you \
-         write it again",
+         has had too many to remember. Read the item before you write it again",
     )
 }

@@ -37,8 +37,8 @@ impl CallContext {
         let Some(allowance) = &self.allowance else { return wanted };
         let mut tables = allowance.0.lock();
         let Some(left) = tables.get_mut(table_name) else { return wanted };
-        let taken = wanted.min(*left);
-        *left -= taken;
+        let taken = if self.is_clients_retry() { wanted } else { wanted.min(*left) };
+        *left = left.saturating_sub(taken);
         taken
     }
 }

@@ -204,6 +204,13 @@ impl CallContext {
         self.target.is_some_and(|target| target.needs_leader)
     }
 
+    /// Whether the request is a retry that a client has sent to this node. Its answer must not ask
+    /// for a part of it again: an earlier attempt may have applied that part, and the client's next
+    /// call has another id.
+    pub(crate) fn is_clients_retry(&self) -> bool {
+        self.target.is_none() && self.call.is_some_and(CallAttempt::is_retry)
+    }
+
     /// Records which other node served the request.
     pub(crate) fn forwarded_to(&self, node: NodeId) {
         self.forwarded.store(node.0, Ordering::Relaxed);

@@ -73,7 +73,7 @@ impl<T> Share<T> {
 }
 
 /// Whether the same request may succeed a little later.
-fn is_temporary(error: &Error) -> bool {
+pub(crate) fn is_temporary(error: &Error) -> bool {
     matches!(
         error.kind(),
         ErrorKind::Throttling

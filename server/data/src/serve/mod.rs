@@ -9,7 +9,7 @@
 //! - [`IndexConfirmations`] lets a strong read of one show the writes that any node has answered.
 
 mod arn_scope;
-mod batch;
+pub(crate) mod batch;
 mod closing;
 mod contexts;
 mod coordination;

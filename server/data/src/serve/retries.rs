@@ -8,11 +8,11 @@ use std::fmt::Display;
 use futures::future::BoxFuture;
 use stator_model::api::ItemCollectionMetrics;
 use stator_model::call::CallAttempt;
-use stator_model::error::ErrorCode;
+use stator_model::error::{Applied, ErrorCode};
 use stator_model::write::PreparedWrite;
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
 use stator_replicas::Replica;
-use stator_replicas::calls::{Calls, Recalled};
+use stator_replicas::calls::{Calls, RetryLookup};
 use stator_replicas::reads::Freshness;
 use stator_replicas::transactions::Failure;
 use stator_server_base::formats::WITH_CALL_IDS;
@@ -126,7 +126,7 @@ impl Service {
         let keys: Vec<_> = writes.iter().map(|write| write.key.clone()).collect();
         let recalled = async { self.calls()?.recall(replica, call, &keys, cx.deadline_ns).await };
         let recalled: Result<_, Failure> = recalled.await;
-        let Recalled { answers, ticket } = match recalled {
+        let RetryLookup { answers, ticket } = match recalled {
             Ok(recalled) => recalled,
             Err(failure) => return Err(failure).into(),
         };
@@ -195,6 +195,12 @@ impl Service {
         });
         attributes.then(|attributes| Ok(WriteAnswer { attributes, item_collection_metrics }))
     }
+}
+
+/// The error of a retried batch that is partly done: see [`CallContext::is_clients_retry`].
+pub(crate) fn retry_again() -> Error {
+    let what = "Some writes of the batch cannot be served now: retry the call";
+    Error::new(ErrorKind::Throttling, what).with_applied(Applied::Unknown)
 }
 
 /// The attributes that a write has returned, if its item still has them.

@@ -16,6 +16,8 @@ use super::{ExecuteStatement, ItemServer, StatementInput, Statements, items};
 use crate::context::CallContext;
 use crate::rate_limits::throughput_exceeded;
 use crate::serve::Service;
+use crate::serve::batch::is_temporary;
+use crate::serve::retries::retry_again;
 use crate::throttling::{Admission, AnswerSpace, overloaded};
 
 /// The statements of a batch. An invalid one does not keep the others from running.
@@ -92,6 +94,13 @@ impl Statements for BatchExecuteStatement {
         let mut outcomes = join_all(runs).await;
         if self.is_read() {
             limit_items(&mut outcomes, cx.answer_bytes_max());
+        }
+        let is_undecided =
+            |error: &Error| is_temporary(error) || error.kind() == ErrorKind::Uncertain;
+        if cx.is_clients_retry()
+            && outcomes.iter().any(|it| it.item.as_ref().is_err_and(is_undecided))
+        {
+            return Err(retry_again());
         }
         Ok(outcomes)
     }

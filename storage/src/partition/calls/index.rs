@@ -26,6 +26,20 @@ pub struct CallIndex {
     next: u64,
     /// By the high bits of their entries' indexes.
     segments: BTreeMap<u64, Segment>,
+    /// An index, and a wall time at which all entries before it were applied. So a record expires
+    /// even if it has no time, or one far ahead.
+    seen: (u64, u64),
+}
+
+/// Which records a partition keeps.
+#[derive(Clone, Copy, Debug)]
+pub struct Retention {
+    /// The wall time, in milliseconds.
+    pub now_ms: u64,
+    /// Records before this wall time have expired. 0 while the nodes do not agree on the time.
+    pub from_ms: u64,
+    /// Records beyond this many newer writes are deleted early.
+    pub writes_max: usize,
 }
 
 /// The calls of 4,096 consecutive entries.
@@ -52,7 +66,7 @@ impl Segment {
 
 /// Records that a partition should delete.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Outdated {
+pub struct OldRecords {
     /// Their engine keys.
     pub keys: Vec<Bytes>,
     /// If some have not expired, a wall time after theirs. Otherwise 0.
@@ -140,8 +154,7 @@ impl CallIndex {
         Ok(answers)
     }
 
-    /// Returns up to `count` records from before `before_ms`, or beyond the newest `writes_max`
-    /// writes. Also drops the calls whose records are deleted.
+    /// Returns up to `count` records that the partition does not keep. Also drops the calls whose records are deleted.
     ///
     /// # Errors
     /// A fault of the engine, or a corrupt record.
@@ -149,19 +162,20 @@ impl CallIndex {
         &mut self,
         reader: &dyn Reader,
         spec: &PartitionSpec,
-        (before_ms, writes_max): (u64, usize),
+        Retention { now_ms, from_ms, writes_max }: Retention,
         count: usize,
-    ) -> Result<Outdated> {
-        let (mut outdated, mut first) = (Outdated::default(), None);
+    ) -> Result<OldRecords> {
+        let (mut outdated, mut first, seen) = (OldRecords::default(), None, self.seen);
         let mut collect = |range: &KeyRange, excess_end: u64, first: &mut Option<u64>| {
             reader.scan(range, Direction::Forward, &mut |key, value| {
                 let (index, wall_ms) = (index_in(&key), CallRecord::open(&key, &value)?.wall_ms);
+                let wall_ms = wall_ms.min(if index < seen.0 { seen.1 } else { u64::MAX });
                 first.get_or_insert(index);
-                if outdated.keys.len() == count || wall_ms >= before_ms && index >= excess_end {
+                if outdated.keys.len() == count || wall_ms >= from_ms && index >= excess_end {
                     return Ok(ControlFlow::Break(()));
                 }
-                if wall_ms >= before_ms {
-                    outdated.gap_until_ms = outdated.gap_until_ms.max(wall_ms.saturating_add(1));
+                if wall_ms >= from_ms {
+                    outdated.gap_until_ms = outdated.gap_until_ms.max(wall_ms.min(now_ms) + 1);
                 }
                 outdated.keys.push(key);
                 Ok(ControlFlow::Continue(()))
@@ -173,6 +187,10 @@ impl CallIndex {
         let start = key_of(spec.table_id, spec.hash_start, u64::MAX);
         collect(&KeyRange { start, ..spec.ranges().calls }, 0, &mut None)?;
         self.segments = self.segments.split_off(&first.map_or(u64::MAX, |it| it >> OFFSET_BITS));
+        // A time that was itself far ahead is replaced.
+        if from_ms > 0 && (first.is_none_or(|first| first >= seen.0) || now_ms < seen.1) {
+            self.seen = (self.next, now_ms);
+        }
         Ok(outdated)
     }
 

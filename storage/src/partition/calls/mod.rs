@@ -12,7 +12,7 @@ use bytes::Bytes;
 use stator_model::call::CallAttempt;
 use stator_model::key::Key;
 
-pub use index::{CallIndex, Outdated};
+pub use index::{CallIndex, OldRecords, Retention};
 pub use record::{CallRecord, KeptAnswer, KeptAttributes, WriteId};
 
 use super::spec::PartitionSpec;
@@ -36,7 +36,7 @@ impl CallTicket {
     }
 }
 
-/// The mark of a retry, which keeps all earlier attempts from writing an item (R93). No two are equal.
+/// Keeps all attempts before a retry from writing an item (R93). No two fences are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fence(pub(super) u128);
 

@@ -146,7 +146,8 @@ impl KeptAnswer {
 /// The writes of one entry that have the id of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallRecord {
-    /// When the entry was proposed, in milliseconds since the Unix epoch.
+    /// When the entry was proposed, in milliseconds since the Unix epoch. `u64::MAX` if the nodes
+    /// did not agree on the time.
     pub(in crate::partition) wall_ms: u64,
     /// What [`CallRecord::push`] has appended.
     pub(in crate::partition) writes: Bytes,
@@ -171,7 +172,7 @@ impl CallRecord {
         KeptAnswer::parse(self.writes().find(|(other, _)| *other == id)?.1)
     }
 
-    /// The record with only the writes from a hash on. `None` if there is none.
+    /// The record with only the writes from a hash on. `None` if it has no such write.
     pub(in crate::partition) fn upper_part(&self, first_hash: u64) -> Option<Self> {
         let mut writes = Vec::new();
         for (id, answer) in self.writes().filter(|(id, _)| id.hash >= first_hash) {

@@ -59,10 +59,15 @@ impl Leader {
     }
 
     /// Deletes all outdated records, and returns how many.
-    fn forget_calls(&mut self, index: &mut CallIndex, limits: (u64, usize)) -> usize {
+    fn forget_calls(
+        &mut self,
+        index: &mut CallIndex,
+        (from_ms, writes_max): (u64, usize),
+    ) -> usize {
+        let limits = Retention { now_ms: from_ms.saturating_add(600_000), from_ms, writes_max };
         let (spec, mut deleted) = (self.applier.spec.clone(), 0);
         loop {
-            let Outdated { keys, gap_until_ms: until_ms } =
+            let OldRecords { keys, gap_until_ms: until_ms } =
                 index.outdated(self.engine.as_ref(), &spec, limits, 1000).unwrap();
             if keys.is_empty() {
                 return deleted;
@@ -156,6 +161,21 @@ fn records_are_deleted_by_age_and_then_by_number() {
     leader.forget_calls(&mut index, (u64::MAX, 5000));
     assert!(index.is_empty_through(FIRST));
     assert_eq!(pairs(leader.engine.as_ref(), &spec().ranges().calls), []);
+}
+
+#[test]
+fn a_record_without_a_time_or_with_one_far_ahead_expires_after_it_was_seen() {
+    for agreed_ms in [None, Some(1 << 45)] {
+        let mut leader = Leader::on_memory();
+        leader.evaluator =
+            evaluator(leader.engine.clone(), &spec()).with_agreed_ms(move || agreed_ms);
+        leader.evaluator.begin_leading(TERM).unwrap();
+        leader.first_attempt(1, add("a", 0, 1)).unwrap();
+        let mut index = leader.call_index();
+        let deleted =
+            [0, 5000, 605_000, 605_001].map(|it| leader.forget_calls(&mut index, (it, 100)));
+        assert_eq!(deleted, [0, 0, 0, 1]);
+    }
 }
 
 #[test]

@@ -412,6 +412,7 @@ pub(crate) fn write_outcomes(
         | PartitionOutcome::Merged(_)
         | PartitionOutcome::Sums { .. }
         | PartitionOutcome::Closed(_)
+        | PartitionOutcome::Fenced(_)
         | PartitionOutcome::Done => &[],
         PartitionOutcome::Metered(outcome, _) => write_outcomes(outcome),
     }

@@ -1,14 +1,12 @@
 //! Runs many seeds. All must pass, and together they must reach the required coverage.
 
-use std::ops::Range;
-
 use stator_sim::{
     Coverage, FIRST_LARGE_INDEX_SEED, FIRST_SPLIT_SEED, FIRST_TRIGGER_SEED, FIRST_ZONE_SEED,
     REQUIRED_WITH_ZONES, all_cores, has_zones, run_many,
 };
 
 /// The number of seeds with splits, unless `STATOR_SIM_SEEDS` gives one. Half as many have none.
-/// `cargo test` runs a tenth of those with splits, CI a fifth, and the long tier the others.
+/// `cargo test` runs a tenth of those with splits, and the long tier the others.
 const SEEDS: u64 = 300;
 
 #[test]
@@ -20,20 +18,10 @@ fn seeds_pass_and_reach_everything() {
 }
 
 #[test]
-#[ignore = "takes a minute or more; CI runs it"]
-fn more_seeds_with_splits_pass() {
-    run_with_splits(count() / 10..count() / 5);
-}
-
-#[test]
 #[ignore = "takes many minutes; it is one of the long checks"]
 fn long_tier_of_seeds_with_splits_passes() {
-    run_with_splits(count() / 5..count());
-}
-
-/// Runs seeds with splits. Half have transactions.
-fn run_with_splits(offsets: Range<u64>) {
-    let coverage = run_all(offsets.map(|offset| FIRST_SPLIT_SEED + offset));
+    // Half of them have transactions.
+    let coverage = run_all((count() / 10..count()).map(|offset| FIRST_SPLIT_SEED + offset));
     assert!(coverage.count("transactions committed") > 0);
 }
 

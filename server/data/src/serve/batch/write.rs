@@ -25,6 +25,7 @@ use crate::context::CallContext;
 use crate::routing::{Attempt, PartitionCall, Retries, answer_of, other_answer};
 use crate::serve::local::write_outcome;
 use crate::serve::records::lookup::IfSilent;
+use crate::serve::retries::retry_again;
 use crate::serve::{Service, in_one_turn};
 
 /// The result of writing one partition's part of a batch.
@@ -109,6 +110,9 @@ impl Service {
         }
         match failure {
             Some(error) if done == 0 => Err(error),
+            _ if cx.is_clients_retry() && !answer.unprocessed_items.is_empty() => {
+                Err(retry_again())
+            }
             // The unprocessed writes do not fit into the answer. Writing all of them again does no
             // harm.
             _ if unprocessed_bytes(&answer) > cx.answer_bytes_max() => {

@@ -9,6 +9,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use stator_model::api::ReturnValues;
 use stator_model::call::CallAttempt;
 use stator_model::error::Error as RequestError;
 use stator_model::key::Key;
@@ -43,10 +44,14 @@ pub fn overtaken() -> RequestError {
 
 /// Estimates the bytes that the records of a request's writes add to an entry.
 pub(super) fn recorded_weight(request: &PartitionRequest) -> usize {
+    let of_write = |write: &PreparedWrite| match write.return_values {
+        ReturnValues::None => WriteId::BYTES,
+        _ => WriteId::BYTES + KEPT_ANSWER_BYTES_MAX,
+    };
     RECORD_BYTES
         + match request {
-            PartitionRequest::Write(write) if write.leaves().is_none() => KEPT_ANSWER_BYTES_MAX,
-            PartitionRequest::Writes(writes) => writes.len() * WriteId::BYTES,
+            PartitionRequest::Write(write) => of_write(write),
+            PartitionRequest::Writes(writes) => writes.iter().map(of_write).sum(),
             _ => WriteId::BYTES,
         }
 }
@@ -113,11 +118,12 @@ impl PartitionEvaluator {
         ticket: CallTicket,
         key: &Key,
         answer: &KeptAnswer,
-        draft: &Draft,
+        draft: &mut Draft,
     ) {
         let entry = self.in_flight.back_mut().filter(|entry| entry.index == draft.index);
         if let Some(entry) = entry.filter(|_| !planted(Mutation::CallNotRecorded)) {
             CallRecord::push(&mut entry.calls, WriteId::new(ticket.id, key), answer);
+            draft.pending_bytes = RECORD_BYTES + entry.calls.len();
         }
     }
 
@@ -128,7 +134,8 @@ impl PartitionEvaluator {
         if writes.is_empty() {
             return 0;
         }
-        let record = CallRecord { wall_ms: self.wall_ms_of_calls(draft), writes: writes.into() };
+        let wall_ms = self.agreed_wall_ms(draft).unwrap_or(u64::MAX);
+        let record = CallRecord { wall_ms, writes: writes.into() };
         let key = calls::key_of(self.spec.table_id, self.spec.hash_start, draft.index);
         entry::push(&mut draft.payload, &key, Some(&record.seal(&key)));
         1
@@ -159,7 +166,9 @@ impl PartitionEvaluator {
     ) -> Result<Option<Fence>> {
         let own = keys.iter().filter(|key| self.spec.owns(key.hash()));
         let keys: Vec<_> = own.map(|key| self.fence_key(call.id, key)).collect();
-        let (wall_ms, from_ms) = (self.wall_ms_of_calls(draft), self.fences_from_ms(draft));
+        let own_ms = draft.wall_ms.max(self.state.transactions.commit_time >> WALL_SHIFT);
+        let wall_ms = self.agreed_wall_ms(draft).unwrap_or(own_ms);
+        let from_ms = self.fences_from_ms(draft);
         for key in &keys {
             let stored = self.live_token(key, from_ms)?;
             if stored.is_some_and(|it| Fence(it.fingerprint).number() > call.number) {
@@ -234,7 +243,8 @@ impl PartitionEvaluator {
 
     /// Fences from before this wall time have expired.
     pub(super) fn fences_from_ms(&self, draft: &Draft) -> u64 {
-        (self.agreed_time(draft) >> WALL_SHIFT).saturating_sub(TRANSACTION_TOKEN_MS)
+        let age_ms = TRANSACTION_TOKEN_MS.saturating_add((self.unconfirmed_ms)());
+        self.agreed_wall_ms(draft).map_or(0, |now_ms| now_ms.saturating_sub(age_ms))
     }
 
     pub(super) fn wall_ms_of_calls(&self, draft: &Draft) -> u64 {
