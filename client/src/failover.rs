@@ -188,7 +188,7 @@ impl Regions {
             } else {
                 self.attempt(region, request.clone(), wanted.clone(), once).await
             };
-            let error = match result.and_then(|it| attempts.accept(it).map_err(Error::from)) {
+            let error = match result {
                 Ok(answered) => return Ok(answered),
                 Err(error) => error,
             };

@@ -35,11 +35,10 @@ impl Client {
             let options =
                 CallOptions { deadline: until.into_std(), request_id: Arc::clone(&request_id) };
             let answer = shared.transport.call_with(&request, options, wanted.clone());
-            let error =
-                match in_time(answer, until, effect).await.and_then(|it| attempts.accept(it)) {
-                    Ok(answered) => return Ok(answered),
-                    Err(error) => error,
-                };
+            let error = match in_time(answer, until, effect).await {
+                Ok(answered) => return Ok(answered),
+                Err(error) => error,
+            };
             if let Err(error) = attempts.retry(error, self.jitter()).await {
                 return Err(Error::of_request(error, request_id));
             }

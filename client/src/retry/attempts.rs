@@ -4,15 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_machine::wall_ms;
+use stator_model::Request;
 use stator_model::api::WriteAttempt;
 use stator_model::error::{Applied, Cause, Error, ErrorKind, Result};
 use stator_model::limits::TRANSACTION_TOKEN_MS;
-use stator_model::{Answer, Request};
 use stator_proto::operation::Effect;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Decision, RetryPolicy};
-use crate::client::layer::Answered;
 use crate::error::is_late;
 
 #[cfg(test)]
@@ -113,22 +112,6 @@ impl Attempts {
 
     pub(crate) fn time_left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
-    }
-
-    /// Accepts the answer of the current attempt.
-    ///
-    /// # Errors
-    /// The retry of a batch has left writes unprocessed. An earlier attempt may have applied them,
-    /// so only this call may send them again.
-    pub(crate) fn accept(&self, answered: Answered) -> Result<Answered> {
-        if self.has_remembered
-            && !self.policy.resend_uncertain_writes
-            && let Answer::BatchWriteItem(batch) = &answered.0
-            && !batch.unprocessed_items.is_empty()
-        {
-            return Err(Error::new(ErrorKind::Throttling, "Some writes were not processed"));
-        }
-        Ok(answered)
     }
 
     /// Pauses after a failed attempt, and begins the next one. `jitter` is a random number from 0

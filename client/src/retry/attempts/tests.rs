@@ -1,7 +1,5 @@
 //! Which uncertain writes are repeated, with which numbers, and what their errors say.
 
-use stator_model::api::{AnswerDetails, BatchWriteItemAnswer};
-
 use super::*;
 
 const LONG: Duration = Duration::from_secs(3600);
@@ -72,18 +70,4 @@ async fn no_retry_is_sent_once_the_call_may_be_forgotten() {
     sleep(TRANSACTION_TIMEOUT_MAX).await;
     assert!(attempts.retry(error(ErrorKind::Throttling), 0.5).await.is_ok());
     assert!(attempts.retry(lost_by("id"), 0.5).await.is_err());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_retried_batch_returns_no_unprocessed_writes() {
-    let partial = || {
-        let unprocessed_items = [("t".to_owned(), Vec::new())].into();
-        let batch = BatchWriteItemAnswer { unprocessed_items, ..BatchWriteItemAnswer::default() };
-        (Answer::BatchWriteItem(batch), AnswerDetails::new())
-    };
-    let mut attempts = begin(RetryPolicy::default());
-    assert!(attempts.accept(partial()).is_ok());
-    attempts.retry(lost_by("id"), 0.5).await.unwrap();
-    let refusal = attempts.accept(partial()).unwrap_err();
-    assert!(attempts.retry(refusal, 0.5).await.is_ok());
 }

@@ -32,7 +32,8 @@ impl CallContext {
         }
     }
 
-    /// Returns how many of the `wanted` items the batch may use, and counts them as used.
+    /// Returns how many of the `wanted` items the batch may use, and counts them as used. A retry
+    /// gets all, and its table pays for them afterwards.
     pub fn take_items(&self, table_name: &str, wanted: usize) -> usize {
         let Some(allowance) = &self.allowance else { return wanted };
         let mut tables = allowance.0.lock();

@@ -166,9 +166,7 @@ impl PartitionEvaluator {
     ) -> Result<Option<Fence>> {
         let own = keys.iter().filter(|key| self.spec.owns(key.hash()));
         let keys: Vec<_> = own.map(|key| self.fence_key(call.id, key)).collect();
-        let own_ms = draft.wall_ms.max(self.state.transactions.commit_time >> WALL_SHIFT);
-        let wall_ms = self.agreed_wall_ms(draft).unwrap_or(own_ms);
-        let from_ms = self.fences_from_ms(draft);
+        let (wall_ms, from_ms) = (self.wall_ms_of_tokens(draft), self.fences_from_ms(draft));
         for key in &keys {
             let stored = self.live_token(key, from_ms)?;
             if stored.is_some_and(|it| Fence(it.fingerprint).number() > call.number) {
@@ -247,10 +245,13 @@ impl PartitionEvaluator {
         self.agreed_wall_ms(draft).map_or(0, |now_ms| now_ms.saturating_sub(age_ms))
     }
 
-    pub(super) fn wall_ms_of_calls(&self, draft: &Draft) -> u64 {
-        match self.agreed_time(draft) >> WALL_SHIFT {
-            0 => draft.wall_ms.max(self.state.transactions.commit_time >> WALL_SHIFT),
-            agreed_ms => agreed_ms,
-        }
+    /// The time of a new fence or token.
+    pub(super) fn wall_ms_of_tokens(&self, draft: &Draft) -> u64 {
+        let own_ms = draft.wall_ms.max(self.state.transactions.commit_time >> WALL_SHIFT);
+        self.agreed_wall_ms(draft).unwrap_or(own_ms)
+    }
+
+    fn agreed_wall_ms(&self, draft: &Draft) -> Option<u64> {
+        Some(self.agreed_time(draft) >> WALL_SHIFT).filter(|ms| *ms > 0)
     }
 }

@@ -250,7 +250,7 @@ impl PartitionEvaluator {
                 self.write_image(key.clone(), &old, (image, time), draft)?;
             }
             if let Some((hash, token)) = hash_in(&key).zip(token) {
-                let times = (self.wall_ms_of_calls(draft), self.fences_from_ms(draft));
+                let times = (self.wall_ms_of_tokens(draft), self.fences_from_ms(draft));
                 self.store_token((hash, token), times, Bytes::new(), draft);
             }
             self.set_lock(key, None, draft);
