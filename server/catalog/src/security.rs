@@ -32,13 +32,8 @@ pub struct KeyRecord {
 }
 
 impl KeyRecord {
-    /// The catalog's key of the record with this name.
-    pub fn key_of(name: &str) -> Item {
-        record_key(KEY, name)
-    }
-
     pub fn to_item(&self) -> Item {
-        let mut item = Self::key_of(&self.name);
+        let mut item = record_key(KEY, &self.name);
         item.insert("access_key_id".into(), self.access_key_id.as_str().into());
         item.insert("is_enabled".into(), self.is_enabled.into());
         item.insert("policy".into(), self.policy.as_str().into());

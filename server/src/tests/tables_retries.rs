@@ -57,6 +57,7 @@ async fn post(
     );
     let request = http::request("POST /", &headers, &body.to_string());
     let address = node.inner.config.listen.to_string();
+    #[expect(clippy::disallowed_methods, reason = "the test is not simulated")]
     let send = tokio::task::spawn_blocking(move || http::send_text(&address, &request));
     let answer = send.await.expect("sent");
     (answer.status, serde_json::from_str(&answer.body).expect("JSON"))

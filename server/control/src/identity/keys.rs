@@ -12,7 +12,6 @@ use stator_proto::v1::{self, KeyResponse};
 use stator_server_base::config::is_name;
 use stator_server_data::audit::detail::of_policy;
 use stator_server_data::context::CallContext;
-use stator_server_data::serve::records::{AppliedBy, answer_lost};
 
 use super::AccessControl;
 use crate::requests::ServerRequest;
@@ -29,52 +28,34 @@ impl AccessControl {
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Result<KeyResponse>> {
         Box::pin(async move {
-            let name = request.name.clone();
+            let v1::CreateKeyRequest { name, policy, rate } = request;
             self.secure()?;
             check_name(&name)?;
-            let store = Box::pin(self.store_key(request, cx));
-            let applied = self.service.records.once(KeyRecord::key_of(&name), cx, store).await?;
-            let key = match applied {
-                AppliedBy::This(key) => key,
-                AppliedBy::Earlier(_) => {
-                    let key = self.service.records(cx).key(&name).await?;
-                    let lost = || answer_lost(&format!("the key {name}"));
-                    key.filter(|key| key.revision == 1).ok_or_else(lost)?
-                }
+            let policy = stored_policy(&policy)?;
+            let records = self.service.records(cx);
+            if records.keys().await?.len() >= KEYS_MAX {
+                let what = format!("A cluster has at most {KEYS_MAX} keys: delete one first");
+                return Err(limit_reached(what));
+            }
+            let key = KeyRecord {
+                name,
+                access_key_id: new_id()?,
+                is_enabled: true,
+                policy,
+                rate,
+                issued_ms: self.service.clock.wall_ms(),
+                previous: None,
+                revision: 1,
             };
+            if !records.create(&key.to_item()).await? {
+                let what = format!(
+                    "The key {0} exists already: `stator key rotate {0}` gives it a new secret",
+                    key.name
+                );
+                return Err(Error::new(ErrorKind::ResourceInUse, what));
+            }
             self.announce(key, true, cx).await
         })
-    }
-
-    async fn store_key(
-        &self,
-        request: v1::CreateKeyRequest,
-        cx: &CallContext,
-    ) -> Result<KeyRecord> {
-        let v1::CreateKeyRequest { name, policy, rate } = request;
-        let policy = stored_policy(&policy)?;
-        if self.service.records(cx).keys().await?.len() >= KEYS_MAX {
-            let what = format!("A cluster has at most {KEYS_MAX} keys: delete one first");
-            return Err(limit_reached(what));
-        }
-        let key = KeyRecord {
-            name,
-            access_key_id: new_id()?,
-            is_enabled: true,
-            policy,
-            rate,
-            issued_ms: self.service.clock.wall_ms(),
-            previous: None,
-            revision: 1,
-        };
-        if !self.service.records.client_in_call(cx).create(&key.to_item()).await? {
-            let what = format!(
-                "The key {0} exists already: `stator key rotate {0}` gives it a new secret",
-                key.name
-            );
-            return Err(Error::new(ErrorKind::ResourceInUse, what));
-        }
-        Ok(key)
     }
 
     pub fn change_key<'a>(

@@ -52,7 +52,7 @@ struct Segment {
 }
 
 impl Segment {
-    /// The offsets of the entries that may have a call.
+    /// The offsets of the entries that may have a call, newest first.
     fn offsets_of(&self, call: u32) -> impl Iterator<Item = u32> {
         let wanted = call & !OFFSET_MASK;
         let mut slots = &self.slots[..];
@@ -60,7 +60,11 @@ impl Segment {
             slots = &slots[slots.partition_point(|slot| *slot < wanted)..];
             slots = &slots[..slots.iter().take_while(|it| **it <= wanted | OFFSET_MASK).count()];
         }
-        slots.iter().filter(move |it| **it & !OFFSET_MASK == wanted).map(|it| it & OFFSET_MASK)
+        slots
+            .iter()
+            .rev()
+            .filter(move |it| **it & !OFFSET_MASK == wanted)
+            .map(|it| it & OFFSET_MASK)
     }
 }
 

@@ -97,6 +97,14 @@ fn only_a_write_that_changes_its_item_is_recorded() {
 }
 
 #[test]
+fn of_two_first_attempts_the_later_one_is_found() {
+    let mut leader = Leader::on_memory();
+    (0..2).for_each(|_| drop(leader.first_attempt(1, add("a", 0, 1))));
+    let kept = leader.kept(1, &key("a", 0)).unwrap();
+    assert_eq!(kept.attributes, KeptAttributes::Whole(item("a", 0, 2)));
+}
+
+#[test]
 fn a_large_answer_leaves_only_its_hash() {
     let mut leader = Leader::on_memory();
     let large = item("a", 0, "x".repeat(1024));
@@ -182,7 +190,8 @@ fn a_record_without_a_time_or_with_one_far_ahead_expires_after_it_was_seen() {
 fn the_copies_of_a_split_that_has_not_happened_expire() {
     let mut leader = Leader::on_memory();
     (0..20).for_each(|call| drop(leader.first_attempt(call, add(&call.to_string(), 0, 1))));
-    leader.freeze(leader.evaluator.lock_table().begin_split().unwrap().id());
+    let table = leader.evaluator.lock_table();
+    leader.freeze(table.begin_split().unwrap().id());
     assert!(leader.forget_calls(&mut leader.call_index(), (u64::MAX, 100)) > 20);
     assert_eq!(pairs(leader.engine.as_ref(), &spec().ranges().calls), []);
 }
@@ -193,7 +202,8 @@ proptest! {
     #[test]
     fn each_child_of_a_split_finds_the_calls_of_its_items(steps in prop::collection::vec(0..10u8, 0..80)) {
         let mut leader = Leader::on_memory();
-        let run = leader.evaluator.lock_table().begin_split().unwrap();
+        let table = leader.evaluator.lock_table();
+        let run = table.begin_split().unwrap();
         let mut calls = 0;
         for step in steps {
             match step {
