@@ -77,8 +77,17 @@ impl Fixture {
     fn replace_replica(&self, spec: PartitionSpec, view: Arc<ReplicaView>) {
         let (data, host) = (self.replica.data.clone(), self.replica.host.clone());
         let (compared, feeds, locks, deferred) = Default::default();
-        let replica =
-            Replica { spec: spec.into(), view, data, host, compared, feeds, locks, deferred };
+        let replica = Replica {
+            spec: spec.into(),
+            view,
+            data,
+            host,
+            compared,
+            feeds,
+            locks,
+            deferred,
+            calls: Default::default(),
+        };
         self.node.resources().replicas.insert(replica.into());
     }
 
