@@ -21,6 +21,10 @@ mod tests;
 /// detailed timeout error.
 pub(crate) const GRACE: Duration = Duration::from_millis(100);
 
+/// A refused write is sent again only with this much time left, or a twentieth of its timeout.
+/// An attempt that the deadline cuts off would turn a clear refusal into an uncertain error.
+const LAST_WRITE_TIME: Duration = Duration::from_millis(50);
+
 /// The longest timeout. A longer one could overflow the clock.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
@@ -39,6 +43,7 @@ pub(crate) struct Attempts {
     /// The start of the current attempt.
     begun: Instant,
     deadline: Instant,
+    last_write_time: Duration,
     /// The monotonic clock stops while the machine is suspended, but a token keeps aging.
     wall_deadline_ms: Option<u64>,
     last_error: Option<Error>,
@@ -65,6 +70,7 @@ impl Attempts {
             number: 1,
             begun: now,
             deadline: now + timeout.min(TIMEOUT_MAX),
+            last_write_time: LAST_WRITE_TIME.min(timeout / 20),
             wall_deadline_ms: None,
             last_error: None,
             uncertain: None,
@@ -128,7 +134,10 @@ impl Attempts {
         if self.effect == Effect::Write && error.applied() == Applied::Unknown {
             policy.resend_uncertain_writes |= self.record_uncertain(&error);
         }
-        let (number, left) = (self.number, self.time_left());
+        let (number, mut left) = (self.number, self.time_left());
+        if self.effect == Effect::Write && self.uncertain.is_none() {
+            left = left.saturating_sub(self.last_write_time);
+        }
         let Decision::Wait(pause) = policy.decide(&error, self.effect, number, left, jitter) else {
             // The previous error is more useful than a timeout before any node was reached.
             let error = self.last_error.take().filter(|_| is_late(&error)).unwrap_or(error);

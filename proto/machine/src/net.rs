@@ -309,6 +309,9 @@ impl TcpListener {
         match &self.0 {
             Listener::Real(listener) => {
                 let (stream, address) = listener.accept().await?;
+                // tokio assumes that a new socket is readable, and so reports its first bytes before
+                // it knows whether the client has closed it since. Registering it again undoes that.
+                let stream = tokio::net::TcpStream::from_std(stream.into_std()?)?;
                 Ok((TcpStream(Stream::Real(stream)), address))
             }
             Listener::Simulated(listener) => {

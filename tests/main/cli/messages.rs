@@ -49,15 +49,32 @@ fn an_invalid_setting_is_explained_in_one_line() {
     }
 }
 
-/// Starts a server that accepts connections, reads, and never answers.
+/// Starts a server that answers health checks, so that it gets requests, and no other call.
 pub(crate) fn silent_server() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
+    listener.set_nonblocking(true).expect("set");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     std::thread::spawn(move || {
-        let connections: Vec<_> = listener.incoming().collect();
-        drop(connections);
+        runtime.expect("a runtime").block_on(async {
+            let listener = tokio::net::TcpListener::from_std(listener).expect("a listener");
+            while let Ok((socket, _)) = listener.accept().await {
+                tokio::spawn(answer_health_checks(socket));
+            }
+        });
     });
     address
+}
+
+async fn answer_health_checks(socket: tokio::net::TcpStream) -> Result<(), h2::Error> {
+    let (mut connection, mut held) = (h2::server::handshake(socket).await?, Vec::new());
+    while let Some((request, mut respond)) = connection.accept().await.transpose()? {
+        if request.uri().path().starts_with("/grpc.health") {
+            respond.send_response(tonic::Status::unimplemented("").into_http(), true)?;
+        }
+        held.push((request, respond));
+    }
+    Ok(())
 }
 
 #[test]

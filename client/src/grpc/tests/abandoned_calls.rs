@@ -18,7 +18,8 @@ async fn late_answers_to_abandoned_calls_do_not_affect_other_calls() {
     let relay = Relay::start(tokio::sync::watch::channel(Some(at)).1, there, back.clone());
     let builder = GrpcTransport::builder().endpoint(relay.address.to_string());
     let transport = builder.direct(false).lanes(false).build().unwrap();
-    call(&transport, get("a", true)).await.unwrap();
+    // The first write waits for a probe.
+    call(&transport, put("a")).await.unwrap();
     node.take_calls();
 
     back.hold();

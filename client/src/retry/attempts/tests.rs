@@ -71,3 +71,13 @@ async fn no_retry_is_sent_once_the_call_may_be_forgotten() {
     assert!(attempts.retry(error(ErrorKind::Throttling), 0.5).await.is_ok());
     assert!(attempts.retry(lost_by("id"), 0.5).await.is_err());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_write_is_not_sent_again_just_before_its_deadline() {
+    for (left_ms, is_sent) in [(60, true), (40, false)] {
+        let mut attempts = begin(RetryPolicy::default());
+        sleep(LONG.saturating_sub(Duration::from_millis(left_ms))).await;
+        let refusal = Error::new(ErrorKind::Unavailable, "no leader");
+        assert_eq!(attempts.retry(refusal, 0.5).await.is_ok(), is_sent);
+    }
+}

@@ -71,8 +71,8 @@ impl Service {
         untried.sort_by_key(|it| (peers.round_trip(it.node), it.node));
         let timeout = TIMEOUT + 2 * peers.round_trip_allowance();
         while !tally.has_quorum() {
-            // The read may wait for the call in flight, and then for its own.
-            if cx.left(self.clock.monotonic_ns()) < 2 * timeout {
+            // A near node may first answer the call in flight. A distant one needs one round trip.
+            if cx.left(self.clock.monotonic_ns()) < 2 * TIMEOUT + peers.round_trip_allowance() {
                 return None;
             }
             let needed = tally.needed_of(&untried)?;
@@ -97,7 +97,8 @@ impl Service {
         group: GroupId,
         timeout: Duration,
     ) -> oneshot::Receiver<ReplicaTerm> {
-        let (answer, runner) = self.term_rounds.join(node, group.0);
+        let is_shared = peers.round_trip_allowance().is_zero();
+        let (answer, runner) = self.term_rounds.join(node, group.0, is_shared);
         if let Some(runner) = runner {
             let peers = peers.clone();
             let call = move |groups: Vec<u64>| fetch_terms(peers.clone(), node, groups, timeout);
