@@ -55,7 +55,6 @@
 //!   snapshots were closed. So this engine opens and closes 10,000 snapshots before it rotates a
 //!   memtable.
 
-mod blocks;
 mod check;
 mod compaction_pace;
 mod compaction_plan;

@@ -10,7 +10,6 @@
 //! | `AbstractTree::get_version_history_lock` | dropping old versions of the tree |
 //! | `Memtable::{id, get, items}`, `Table::{get, range}`, the hash of filters, `Tree::create_internal_range` | `view.rs`, `scan.rs` |
 //! | `Table::{regions, cache, pinned_filter_block}` | `filters.rs` |
-//! | `load_block`, `FileAccessor`, `IndexBlock`, `DataBlock`, `Table::{path, global_seqno}` | `blocks.rs` |
 //! | `Keyspace::rotate_memtable` | memtables of the configured size |
 //! | `Database::{write_buffer_size, active_compactions}` | memory, disk space for merges, and whether a commit would wait |
 //! | `Keyspace::{config, id}`, the fields of `KeyspaceCreateOptions` | `stored_options.rs` |
@@ -28,7 +27,6 @@
 //! | a merged file stays until its last `Table` is dropped | `a_long_read_keeps_only_its_own_memtables_and_files` |
 //! | how `Leveled` chooses a level | `each_strategy_merges_only_its_own_levels` |
 //! | the number of the cache's shards | `gets_skip_a_whole_filter_that_exceeds_a_shard` |
-//! | a partitioned index has two levels | `the_index_alone_finds_each_version` |
 //! | the meta tree is not compressed | `only_the_sorted_files_of_a_switched_engine_are_compressed` |
 //! | the oldest snapshot is recomputed after 10,000 closed ones | `old_versions_are_not_written_to_the_disk` |
 //! | recovery skips the batches that sorted files contain: see [`ANCHOR`] | `v0_1_2_killed_in_a_gap_of_the_journal` |

@@ -22,7 +22,6 @@ use lsm_tree::table::filter::standard_bloom::Builder as Bloom;
 use lsm_tree::{AnyTree, BoxedIterator, InternalValue, Memtable, Table, Tree};
 use stator_model::sync::{Mutex, RwLock};
 
-use super::blocks::BlockReader;
 use super::faults::read_fault;
 use super::filters;
 use super::hidden::{keep_open, visible_seqno};
@@ -47,7 +46,6 @@ pub(super) struct Sources {
     pub(super) memtables: Vec<Arc<Memtable>>,
     /// The runs, newest first. The files of a run are sorted, and do not overlap.
     pub(super) runs: Vec<Vec<Table>>,
-    blocks: Option<BlockReader>,
     pub(super) levels: Vec<Level>,
     /// The number of runs in the first level.
     pub(super) first_runs: usize,
@@ -71,7 +69,6 @@ impl Sources {
                 version: version.id(),
                 memtables,
                 runs: runs.map(|run| run.to_vec()).collect(),
-                blocks: BlockReader::of(keyspace),
                 levels: levels(keyspace),
                 first_runs: version.l0().run_count(),
                 fallback,
@@ -117,25 +114,23 @@ impl View {
     }
 
     fn newest(&self, key: &[u8]) -> lsm_tree::Result<Option<InternalValue>> {
-        let Sources { memtables, runs, blocks, fallback, .. } = &*self.sources;
+        let Sources { memtables, runs, fallback, .. } = &*self.sources;
         if let Some(read) = fallback {
             return read((Included(key), Included(key)), self.seqno).next().transpose();
         }
         if let Some(found) = memtables.iter().find_map(|it| it.get(key, self.seqno)) {
             return Ok(Some(found));
         }
-        let mut files = runs.iter().filter_map(|run| {
-            let at = run.partition_point(|file| **file.metadata.key_range.max() < *key);
-            run.get(at).filter(|file| **file.metadata.key_range.min() <= *key)
-        });
-        let Some(last) = files.next_back() else { return Ok(None) };
         let hash = Bloom::get_hash(key);
-        for file in files {
-            if let Some(found) = filters::get(file, key, self.seqno, hash)? {
+        for run in runs {
+            let at = run.partition_point(|file| **file.metadata.key_range.max() < *key);
+            if let Some(file) = run.get(at).filter(|file| **file.metadata.key_range.min() <= *key)
+                && let Some(found) = filters::get(file, key, self.seqno, hash)?
+            {
                 return Ok(Some(found));
             }
         }
-        filters::get_from_last(last, key, self.seqno, hash, blocks.as_ref())
+        Ok(None)
     }
 }
 

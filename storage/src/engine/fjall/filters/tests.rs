@@ -2,14 +2,13 @@ use std::path::Path;
 
 use fjall::AbstractTree as _;
 use fjall::config::PartitioningPolicy;
-use lsm_tree::table::filter::standard_bloom::Builder as Bloom;
 use tempfile::TempDir;
 
 use super::super::FjallEngine;
 use super::super::stored_options::{compressed, plain};
 use super::*;
-use crate::engine::conformance::{put, puts};
-use crate::engine::{Change, Engine as _, EngineOptions, Reader as _};
+use crate::engine::conformance::puts;
+use crate::engine::{Engine as _, EngineOptions, Reader as _};
 
 /// Their whole filter has 125 KB.
 const KEYS: u32 = 100_000;
@@ -102,65 +101,5 @@ fn gets_skip_a_whole_filter_that_exceeds_a_shard() {
 
         assert!(are_partitioned(&merge(&engine)), "the directory has the new options");
         assert_gets_read_little(&engine);
-    }
-}
-
-/// An engine with one merged file, and a cache that can keep all of it.
-fn merged(dir: &Path) -> (FjallEngine, Table) {
-    let engine = FjallEngine::new(dir, &EngineOptions::default()).unwrap().0;
-    engine.write(&puts((0..KEYS).map(|it| (key(2 * it), b"v".to_vec())))).unwrap();
-    let file = merge(&engine).remove(0);
-    (engine, file)
-}
-
-#[test]
-fn a_series_of_hits_skips_the_filter() {
-    let dir = TempDir::new().unwrap();
-    let (engine, file) = merged(dir.path());
-    // This caches all blocks except those of the filter.
-    assert!(file.iter().all(|it| it.is_ok()));
-    let before = file.cache.size();
-    for number in (0..2 * KEYS).step_by(100) {
-        assert_eq!(engine.get(&key(number)).unwrap().as_deref(), Some(&b"v"[..]), "{number}");
-    }
-    let loaded = file.cache.size() - before;
-    assert!(loaded < u64::from(file.filter_size()) / 4, "{loaded} bytes were loaded");
-}
-
-#[test]
-fn misses_use_the_filter_after_a_series_of_hits() {
-    let dir = TempDir::new().unwrap();
-    let (engine, file) = merged(dir.path());
-    for _ in 0..=HITS_MIN {
-        assert!(engine.get(&key(0)).unwrap().is_some());
-    }
-    let before = file.cache.size();
-    for number in (1..2 * KEYS).step_by(1000) {
-        assert_eq!(engine.get(&key(number)).unwrap(), None, "{number}");
-    }
-    // The blocks of items have over five times the bytes of the filter.
-    let loaded = file.cache.size() - before;
-    assert!(loaded < 3 * u64::from(file.filter_size()), "{loaded} bytes were loaded");
-}
-
-#[test]
-fn the_index_alone_finds_each_version() {
-    let dir = TempDir::new().unwrap();
-    let engine = FjallEngine::new(dir.path(), &EngineOptions::default()).unwrap().0;
-    let open = engine.slot.get().unwrap();
-    put(&engine, &key(0), b"v");
-    // This keeps all versions of the next key. They fill several blocks and parts of the index.
-    let _snapshot = open.db.snapshot();
-    (0..=u8::MAX).for_each(|version| put(&engine, &key(2), &[version; 3000]));
-    open.commit(vec![Change::Delete(key(2).into())]).unwrap();
-    let (file, blocks) = (merge(&engine).remove(0), BlockReader::of(&open.keyspace).unwrap());
-    assert!(has_cacheable_index(&file) && file.metadata.data_block_count > 64);
-    let parts = |it: InternalValue| (it.key.seqno, it.is_tombstone(), it.value);
-    for wanted in (0..4).map(key) {
-        for seqno in 0..file.get_highest_seqno() + 2 {
-            let expected = file.get(&wanted, seqno, Bloom::get_hash(&wanted)).unwrap().map(parts);
-            let found = blocks.get(&file, &wanted, seqno).unwrap().map(parts);
-            assert_eq!(found, expected, "{wanted:?} below {seqno}");
-        }
     }
 }
