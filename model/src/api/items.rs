@@ -82,6 +82,15 @@ pub struct ItemCollectionMetrics {
 }
 
 impl ItemCollectionMetrics {
+    /// The metrics of the collection that contains the item with this key.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(key: &crate::key::Key, schema: &crate::schema::KeySchema, size_bytes: u64) -> Self {
+        let mut item_collection_key = key.to_attributes(schema);
+        item_collection_key.retain(|name, _| *name == schema.partition.name);
+        Self { item_collection_key, size_bytes }
+    }
+
     /// Returns a lower and an upper bound of the size in whole gigabytes, as DynamoDB reports it.
     #[must_use]
     pub const fn size_estimate_range_gb(&self) -> [f64; 2] {

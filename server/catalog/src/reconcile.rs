@@ -67,9 +67,14 @@ pub trait Cluster {
     async fn close(&self, _table: &TableRecord) -> bool {
         true
     }
-    /// Takes the next step to keep the streams of a closed table.
-    async fn keep_streams(&self, _table: &TableRecord) -> Result<StreamFate> {
+    /// Takes the next step to keep what outlives a closed table: its streams, and for a truncation
+    /// its recent calls.
+    async fn keep_history(&self, _table: &TableRecord) -> Result<StreamFate> {
         Ok(StreamFate::Dropped)
+    }
+    /// Gives those calls to the successor of a truncated table. Returns whether it may serve (R96).
+    async fn inherit_calls(&self, _successor: &TableRecord) -> bool {
+        true
     }
     /// Returns a new id and the partitions for the successor of a truncated table.
     #[doc(hidden)]
@@ -150,7 +155,9 @@ async fn create(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
     let nodes = by_node(&table.partitions);
     let made = nodes.iter().map(|(to, partitions)| ensure(cluster, *to, table, partitions));
     join_all(made).await;
-    if !all_served(cluster, &table.partitions).await {
+    if !all_served(cluster, &table.partitions).await
+        || table.is_being_replaced() && !cluster.inherit_calls(table).await
+    {
         return Ok(false);
     }
     settle(cluster, table).await
@@ -219,7 +226,7 @@ async fn delete(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
     if !close(cluster, table).await? {
         return Ok(false);
     }
-    match cluster.keep_streams(table).await? {
+    match cluster.keep_history(table).await? {
         StreamFate::Dropped => {}
         StreamFate::Pending => return Ok(false),
         StreamFate::Kept => return release_name(cluster, table).await.map(|()| false),

@@ -32,6 +32,7 @@ pub fn tasks(node: &NodeParts) -> (Vec<Task>, Vec<Arc<dyn JobObserver>>) {
         skipped: Default::default(),
         closing: Default::default(),
         sealing: Default::default(),
+        calls: Default::default(),
         config: config.clone(),
         catalog: node.catalog.clone(),
         resources: resources.clone(),

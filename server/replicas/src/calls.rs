@@ -10,6 +10,7 @@
 //! search only saves most retries their fence.
 
 mod transaction;
+mod truncation;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +31,7 @@ use tokio::sync::Mutex;
 
 use crate::lifecycle::lost_quorum::INDEX_STEP;
 use crate::supervisor::{REFUSED, Round, Supervisor, Visit};
-use crate::transactions::{Failure, TOKEN_LIFE, Transactions};
+use crate::transactions::{Call, Failure, Reply, Transactions};
 use crate::{Replica, Resources};
 
 /// The pause between two passes that index new records and delete old ones.
@@ -59,6 +60,30 @@ pub struct Calls {
 }
 
 impl Calls {
+    /// Like [`Transactions::serve`], for the `attempt` of a client's call or for a truncation.
+    ///
+    /// # Errors
+    /// Also those of [`Calls::recall`].
+    pub async fn serve(
+        &self,
+        replica: &Arc<Replica>,
+        (call, attempt): (Call, Option<CallAttempt>),
+        deadline_ns: u64,
+    ) -> Result<Reply, Failure> {
+        match (call, attempt) {
+            (Call::Run(run), Some(attempt)) => {
+                self.run_transaction(replica, &run, attempt, deadline_ns).await.map(Reply::Verdict)
+            }
+            (Call::ReadCalls(from), _) => Box::pin(self.read_page(replica, from)).await,
+            (Call::InheritCalls(page), _) => {
+                let request = PartitionRequest::Calls(CallStep::Inherit(page));
+                Box::pin(self.transactions.submit(replica, request, deadline_ns)).await?;
+                Ok(Reply::Finished)
+            }
+            (call, _) => self.transactions.serve(replica, call, deadline_ns).await,
+        }
+    }
+
     /// Finds the items that earlier attempts of a call have written, and keeps those attempts from
     /// writing the others.
     ///
@@ -89,7 +114,9 @@ impl Calls {
         if answers.iter().all(Option::is_some) {
             return Ok(RetryLookup { answers, ticket: None });
         }
-        if gap.losses < losses_before(fence.index()) || gap.until_ms > self.expired_before_ms() {
+        if gap.losses < losses_before(fence.index())
+            || gap.until_ms > self.transactions.tokens_from_ms()
+        {
             return Err(forgotten().into());
         }
         Ok(RetryLookup { answers, ticket: Some(CallTicket { id: call.id, fence: Some(fence) }) })
@@ -147,9 +174,16 @@ impl Calls {
         }
     }
 
-    /// Calls from before this wall time need not be remembered. 0 while the clocks disagree.
-    fn expired_before_ms(&self) -> u64 {
-        self.transactions.service.older_than(TOKEN_LIFE).unwrap_or_default()
+    /// Which records to keep now, and whether the nodes agree on that time.
+    fn retention(&self) -> (Retention, bool) {
+        let Transactions { service, runtime, .. } = &self.transactions;
+        let (from_ms, agreed_ms) = (self.transactions.tokens_from_ms(), service.agreed_ms());
+        let retention = Retention {
+            now_ms: agreed_ms.unwrap_or_else(|| runtime.clock.wall_ms()),
+            from_ms: agreed_ms.map_or(0, |_| from_ms),
+            writes_max: REMEMBERED_WRITES_MAX,
+        };
+        (retention, agreed_ms.is_some())
     }
 
     /// Adds the round that deletes old records. It waits until `is_enabled` returns true.
@@ -191,13 +225,8 @@ impl Calls {
             return Ok(());
         }
         // Only what has expired by now, so that the visit ends under load.
-        let from_ms = self.expired_before_ms();
-        let now_ms = transactions.service.agreed_ms();
-        let limits = Retention {
-            now_ms: now_ms.unwrap_or_else(|| transactions.runtime.clock.wall_ms()),
-            from_ms: now_ms.map_or(0, |_| from_ms),
-            writes_max: REMEMBERED_WRITES_MAX,
-        };
+        let (limits, is_agreed) = self.retention();
+        let now_ms = is_agreed.then_some(limits.now_ms);
         loop {
             let found = self.with_index(replica, 0, move |calls, reader, spec| {
                 Ok((calls.outdated(reader, spec, limits, count)?, gap_of(reader, spec)?))
@@ -235,6 +264,6 @@ fn forgotten() -> Error {
     Error::new(
         ErrorKind::AnswerLost,
         "An earlier attempt of this call may have been applied: its partition has lost writes, or \
-         has had too many to remember. Read the item before you write it again",
+         could not remember all calls. Read the item before you write it again",
     )
 }

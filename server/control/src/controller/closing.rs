@@ -13,6 +13,7 @@ use stator_catalog::nodes::NodeState;
 use stator_catalog::records::TableRecord;
 use stator_consensus::{GroupId, NodeId};
 use stator_model::sync::Mutex;
+use stator_replicas::transactions::{Call, Reply};
 use stator_server_data::catalog::table::Table;
 use stator_server_data::serve::Service;
 use stator_storage::mutation::{Mutation, planted};
@@ -118,12 +119,14 @@ impl Closing {
         let routes = &Arc::new(Table::new(table.clone()));
         let cx = &service.background_context(CALL_TIMEOUT + service.router.read_allowance());
         let mut answers = futures::stream::iter(progress.open(table))
-            .map(|at| async move { (at, service.close_partition(routes, at, cx).await) })
+            .map(
+                |at| async move { (at, service.call_partition(routes, at, Call::Close, cx).await) },
+            )
             .buffer_unordered(PARTITIONS_AT_ONCE);
         let mut has_silent = false;
         while let Some((at, answer)) = answers.next().await {
             has_silent |= answer.is_none();
-            let Some(is_closed) = answer else { continue };
+            let Some(Reply::Closed(is_closed)) = answer else { continue };
             progress.answered = Instant::now();
             progress.closed.extend(is_closed.then_some(table.partitions[at].group));
         }

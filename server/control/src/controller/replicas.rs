@@ -30,6 +30,7 @@ use stator_server_data::peers::Peers;
 use stator_server_data::serve::Service;
 use tokio::time::{Instant, timeout};
 
+use super::calls::TruncatedCalls;
 use super::closing::Closing;
 use super::remnants::Sealing;
 use crate::jobs::{self, CATALOG_TIMEOUT, Job, Work, WorkKind};
@@ -55,6 +56,7 @@ pub struct ReplicaJob {
     pub skipped: Mutex<BTreeSet<NodeId>>,
     pub closing: Closing,
     pub sealing: Sealing,
+    pub calls: TruncatedCalls,
     pub config: Arc<NodeConfig>,
     pub catalog: Arc<Catalog>,
     pub peers: Option<Arc<Peers>>,
@@ -154,7 +156,9 @@ impl Cluster for ReplicaJob {
 
     async fn unsettled_tables(&self) -> Result<Vec<TableRecord>> {
         let cx = self.service.background_context(CATALOG_TIMEOUT);
-        self.service.read_tables(&cx, TableMirror::unsettled).await
+        let unsettled = self.service.read_tables(&cx, TableMirror::unsettled).await?;
+        self.calls.retain(&unsettled);
+        Ok(unsettled)
     }
 
     async fn close(&self, table: &TableRecord) -> bool {
@@ -166,12 +170,19 @@ impl Cluster for ReplicaJob {
             || self.closing.close(&self.service, &self.status, table).await
     }
 
-    async fn keep_streams(&self, table: &TableRecord) -> Result<StreamFate> {
+    async fn keep_history(&self, table: &TableRecord) -> Result<StreamFate> {
         // The cluster's format decides whether streams stay, and the node reads it as it starts.
         if !self.catalog.has_started() {
             return Ok(StreamFate::Pending);
         }
+        if table.is_being_replaced() {
+            Box::pin(self.calls.save(self, table)).await;
+        }
         Box::pin(self.sealing.step(self, table)).await
+    }
+
+    async fn inherit_calls(&self, successor: &TableRecord) -> bool {
+        self.catalog.has_started() && Box::pin(self.calls.pass_on(self, successor)).await
     }
 
     async fn place_successor(&self, table: &TableRecord) -> Result<(u32, Vec<PartitionRecord>)> {

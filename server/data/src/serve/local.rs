@@ -91,6 +91,7 @@ impl Service {
                 if matches!(**step, Step::Finish(_, Some(_))));
         let event = |token| Event::Submit { group, request, deadline_ns, token };
         let written = match self.ask_host(replica, cx, may_linger, event).await {
+            HostReply::Answer(HostAnswer::Outcome(PartitionOutcome::Gone)) => Attempt::StaleRoute,
             HostReply::Answer(HostAnswer::Outcome(outcome)) => {
                 if group == CATALOG_GROUP {
                     // Wake the catalog's controller. It runs on the catalog's leader, which is this

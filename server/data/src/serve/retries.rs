@@ -188,11 +188,8 @@ impl Service {
             }
         };
         let schema = &replica.spec.key_schema;
-        let item_collection_metrics = kept.collection_bytes.map(|size_bytes| {
-            let mut item_collection_key = write.key.to_attributes(schema);
-            item_collection_key.retain(|name, _| *name == schema.partition.name);
-            ItemCollectionMetrics { item_collection_key, size_bytes }
-        });
+        let item_collection_metrics =
+            kept.collection_bytes.map(|bytes| ItemCollectionMetrics::of(&write.key, schema, bytes));
         attributes.then(|attributes| Ok(WriteAnswer { attributes, item_collection_metrics }))
     }
 }

@@ -16,10 +16,7 @@ use crate::transactions::{Failure, Transaction, Verdict, Work};
 
 impl Calls {
     /// Coordinates a transaction as an attempt of a call, on the leader of its home.
-    ///
-    /// # Errors
-    /// Those of [`Calls::recall`] and [`Transactions::serve`](crate::transactions::Transactions::serve).
-    pub async fn run_transaction(
+    pub(super) async fn run_transaction(
         &self,
         replica: &Arc<Replica>,
         transaction: &Transaction,

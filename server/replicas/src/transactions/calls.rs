@@ -9,7 +9,7 @@ use stator_model::api::TransactAction;
 use stator_model::error::Applied;
 use stator_model::key::Key;
 use stator_model::schema::KeySchema;
-use stator_storage::partition::calls::CallTicket;
+use stator_storage::partition::calls::{CallPage, CallTicket};
 use stator_storage::partition::transactions::{
     Action, AttemptId, Effect, Fate, Owner, Part, Place, SharedToken, Token,
 };
@@ -143,6 +143,10 @@ pub enum Call {
     Ask(AttemptId),
     /// Commit nothing more, and finish what is committed, because the table is being deleted.
     Close,
+    /// Return a page of the calls that a closed partition remembers, from this engine key on.
+    ReadCalls(Bytes),
+    /// Remember these calls of the table that this one has replaced.
+    InheritCalls(Box<CallPage>),
 }
 
 /// The result of each action of a share. An error cancels the transaction.
@@ -168,6 +172,8 @@ pub enum Reply {
     Fate(Fate),
     /// Whether nothing is left to finish, so that the replicas may be removed.
     Closed(bool),
+    /// A page of calls, and the key of the next one.
+    Calls(Box<CallPage>, Option<Bytes>),
 }
 
 /// Why a call or a request has no answer.

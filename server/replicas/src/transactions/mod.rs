@@ -124,6 +124,7 @@ impl Transactions {
             }
             Call::Close if planted(Mutation::NotClosed) => Ok(Reply::Closed(true)),
             Call::Close => self.close(replica, deadline_ns).await.map(Reply::Closed),
+            Call::ReadCalls(_) | Call::InheritCalls(_) => Err(Failure::unexpected()),
             Call::Ask(attempt) => {
                 match self.step(replica, Step::Ask(attempt), deadline_ns).await? {
                     StepOutcome::Fate(fate) => Ok(Reply::Fate(fate)),
@@ -181,7 +182,7 @@ impl Transactions {
     }
 
     /// Tokens from before this wall time have expired.
-    fn tokens_from_ms(&self) -> u64 {
+    pub(crate) fn tokens_from_ms(&self) -> u64 {
         self.service.older_than(TOKEN_LIFE).unwrap_or_default()
     }
 

@@ -3,9 +3,11 @@
 //!
 //! - `record`: the [`CallRecord`] that each entry stores for its writes, with their answers.
 //! - `index`: the leader's [`CallIndex`], which finds a write in these records, and the old records.
+//! - `page`: the [`CallPage`] in which a truncation passes them on.
 //! - `evaluator::calls` adds the records to entries, and checks the fences of retries.
 
 mod index;
+mod page;
 mod record;
 
 use bytes::Bytes;
@@ -13,6 +15,7 @@ use stator_model::call::CallAttempt;
 use stator_model::key::Key;
 
 pub use index::{CallIndex, OldRecords, Retention};
+pub use page::CallPage;
 pub use record::{CallRecord, KeptAnswer, KeptAttributes, WriteId};
 
 use super::spec::PartitionSpec;
@@ -73,6 +76,8 @@ pub enum CallStep {
     Fence(CallAttempt, Vec<Key>),
     /// Delete these records, and extend the gap to this one.
     Forget(Vec<Bytes>, CallGap),
+    /// Remember these calls of the table that this one has replaced.
+    Inherit(Box<CallPage>),
 }
 
 /// The engine key of an entry's record, for the partition whose hashes start at `first_hash`.

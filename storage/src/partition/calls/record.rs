@@ -8,6 +8,8 @@
 //!         4 half units of the table 8        5, 6 those of a local, a global index: length 2 · name · units 8
 //! ```
 
+use std::ops::RangeInclusive;
+
 use bytes::{BufMut, Bytes};
 use stator_model::EncodedItem;
 use stator_model::call::hash_in_call;
@@ -144,7 +146,7 @@ impl KeptAnswer {
 }
 
 /// The writes of one entry that have the id of a call.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CallRecord {
     /// When the entry was proposed, in milliseconds since the Unix epoch. `u64::MAX` if the nodes
     /// did not agree on the time.
@@ -172,10 +174,19 @@ impl CallRecord {
         KeptAnswer::parse(self.writes().find(|(other, _)| *other == id)?.1)
     }
 
-    /// The record with only the writes from a hash on. `None` if it has no such write.
-    pub(in crate::partition) fn upper_part(&self, first_hash: u64) -> Option<Self> {
+    /// The record with these writes. `None` if they are malformed.
+    pub(super) fn checked(wall_ms: u64, writes: Bytes) -> Option<Self> {
+        let mut cursor = Cursor::new(writes.clone());
+        while !cursor.is_empty() {
+            KeptAnswer::parse(take_write(&mut cursor)?.1)?;
+        }
+        Some(Self { wall_ms, writes })
+    }
+
+    /// The record with only the writes of these hashes. `None` if it has no such write.
+    pub(in crate::partition) fn part(&self, hashes: &RangeInclusive<u64>) -> Option<Self> {
         let mut writes = Vec::new();
-        for (id, answer) in self.writes().filter(|(id, _)| id.hash >= first_hash) {
+        for (id, answer) in self.writes().filter(|(id, _)| hashes.contains(&id.hash)) {
             put_write(&mut writes, id, &answer);
         }
         (!writes.is_empty()).then(|| Self { wall_ms: self.wall_ms, writes: writes.into() })
@@ -205,12 +216,8 @@ impl Record for CallRecord {
     }
 
     fn parse(bytes: Bytes) -> Option<Self> {
-        let mut cursor = Cursor::new(bytes.clone());
-        let wall_ms = cursor.u64()?;
-        let writes = bytes.slice(bytes.len() - cursor.len()..);
-        while !cursor.is_empty() {
-            KeptAnswer::parse(take_write(&mut cursor)?.1)?;
-        }
-        (!writes.is_empty()).then_some(Self { wall_ms, writes })
+        let mut cursor = Cursor::new(bytes);
+        let record = Self::checked(cursor.u64()?, cursor.bytes(cursor.len())?)?;
+        (!record.writes.is_empty()).then_some(record)
     }
 }

@@ -7,6 +7,7 @@ use super::*;
 use crate::machine::{Applier as _, Evaluator as _};
 use crate::partition::evaluator::{SplitStep, overtaken};
 use crate::partition::testing::*;
+use crate::partition::transactions::Step;
 use crate::partition::transactions::records::{Record as _, Summary};
 use crate::partition::{PartitionOutcome, PartitionRequest, WriteOutcome};
 
@@ -76,6 +77,20 @@ impl Leader {
             let gap = CallGap { losses: 0, until_ms };
             self.run_alone(PartitionRequest::Calls(CallStep::Forget(keys, gap)));
         }
+    }
+
+    /// A new partition that has received this one's calls in pages of `bytes_max`.
+    fn successor(&self, bytes_max: usize, from_ms: u64) -> Self {
+        let (mut successor, mut next) = (Self::on_memory(), Some(Bytes::new()));
+        let retention = Retention { now_ms: from_ms + 600_000, from_ms, writes_max: 0 };
+        while let Some(from) = next {
+            let (reader, page) = (self.engine.as_ref(), (&from, bytes_max));
+            let (page, rest) = CallPage::read(reader, &spec(), page, retention).unwrap();
+            assert_eq!(CallPage::decode(page.encode()).as_ref(), Some(&page));
+            successor.run_alone(PartitionRequest::Calls(CallStep::Inherit(Box::new(page))));
+            next = rest;
+        }
+        successor
     }
 
     fn gap_until_ms(&self) -> u64 {
@@ -196,6 +211,33 @@ fn the_copies_of_a_split_that_has_not_happened_expire() {
     assert_eq!(pairs(leader.engine.as_ref(), &spec().ranges().calls), []);
 }
 
+#[test]
+fn a_closed_partition_evaluates_no_write_of_a_call() {
+    let mut leader = Leader::on_memory();
+    leader.run_alone(PartitionRequest::Transaction(Box::new(Step::Close)));
+    let ticket = Some(CallTicket::first(attempt(1, 1)));
+    let request = PartitionRequest::Write(add("a", 0, 1)).in_call(ticket);
+    for request in [request.clone(), PartitionRequest::Metered(Box::new(request))] {
+        assert_eq!(leader.run_alone(request), PartitionOutcome::Gone);
+    }
+    assert_eq!(leader.get("a", 0), None);
+}
+
+#[test]
+fn truncations_do_not_prolong_the_life_of_a_call() {
+    let mut leader = Leader::on_memory();
+    for (call, wall_ms) in [(1, 1000), (2, 59_000), (3, 61_000)] {
+        leader.draft.wall_ms = wall_ms;
+        leader.first_attempt(call, add("a", 0, 1)).unwrap();
+    }
+    let last = (0..3).fold(leader, |leader, _| leader.successor(usize::MAX, 0));
+    let kept = |from_ms| {
+        let successor = last.successor(usize::MAX, from_ms);
+        [1, 2, 3].map(|call| successor.kept(call, &key("a", 0)).is_some())
+    };
+    assert_eq!([60_000, 60_001, 120_001].map(kept), [[true; 3], [false, false, true], [false; 3]]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
@@ -225,6 +267,31 @@ proptest! {
             let child = &children[usize::from(key.hash() >= ORDER.at)];
             prop_assert!(child.kept(call, &key).is_some(), "call {call}");
         }
+    }
+
+    #[test]
+    fn a_successor_has_all_records_and_fences(
+        is_retry in prop::collection::vec(any::<bool>(), 0..40),
+        bytes_max in 0..2000usize,
+    ) {
+        let mut leader = Leader::on_memory();
+        let calls = || (0..).zip(&is_retry).map(|(call, it): (u32, _)| (call, call.to_string(), *it));
+        for (call, name, is_retry) in calls() {
+            let fenced = is_retry.then(|| leader.set_fence(attempt(call, 2), key(&name, 0)).unwrap());
+            let ticket = fenced.unwrap_or(CallTicket::first(attempt(call, 1)));
+            leader.write_with(ticket, add(&name, 0, 1)).unwrap();
+        }
+        let mut successor = leader.successor(bytes_max, 0);
+        for (call, name, is_retry) in calls() {
+            let kept = KeptAttributes::Whole(item(&name, 0, 1));
+            prop_assert_eq!(successor.kept(call, &key(&name, 0)).unwrap().attributes, kept);
+            prop_assert_eq!(successor.first_attempt(call, add(&name, 0, 1)).is_err(), is_retry);
+        }
+    }
+
+    #[test]
+    fn a_page_decodes_only_from_its_own_bytes(bytes in prop::collection::vec(0..3u8, 0..80)) {
+        prop_assert!(CallPage::decode(bytes.clone().into()).is_none_or(|page| page.encode() == bytes));
     }
 
     #[test]

@@ -291,6 +291,9 @@ impl Evaluator for PartitionEvaluator {
                 rests_on: 0,
             });
         }
+        if self.state.transactions.is_closed && request.is_in_call() {
+            return Ok(Evaluated { outcome: PartitionOutcome::Gone, rests_on: 0 });
+        }
         if let Some((key, owner)) = self.blocking_lock(&request) {
             let outcome = match self.find_token_of_blocked(&request)? {
                 Some(outcome) => PartitionOutcome::Transaction(outcome),

@@ -75,20 +75,18 @@ impl Service {
         }
     }
 
-    /// Closes the partition at `index` of a table that is being deleted. Returns whether its
-    /// replicas may be removed, or `None` if it does not answer (R54).
-    pub fn close_partition<'a>(
+    /// Calls the partition at `index` of a table that is being deleted or created. `None` if it
+    /// does not answer.
+    pub fn call_partition<'a>(
         &'a self,
         table: &'a Arc<Table>,
         index: usize,
+        call: Call,
         cx: &'a CallContext,
-    ) -> BoxFuture<'a, Option<bool>> {
+    ) -> BoxFuture<'a, Option<Reply>> {
         Box::pin(async move {
             let locate = || std::future::ready(Ok(Located::at(table.clone(), index, ())));
-            match self.route_call(locate, &Call::Close, cx).await {
-                Ok((Some(Reply::Closed(is_closed)), _)) => Some(is_closed),
-                _ => None,
-            }
+            self.route_call(locate, &call, cx).await.ok()?.0
         })
     }
 
@@ -125,20 +123,24 @@ impl Service {
         }
     }
 
-    /// Serves a call that another node has sent, and returns the encoded reply.
+    /// Serves a call that another node has sent, and returns the encoded reply. After a pause of
+    /// this node, `if_late` gives the error for a call that would start work.
     pub async fn serve_forwarded_call(
         &self,
         replica: &Arc<Replica>,
         message: Bytes,
+        if_late: Option<BoxFuture<'_, Error>>,
         cx: &CallContext,
     ) -> Result<Bytes> {
         let (bytes, call) = (message.len(), wire::decode_call(message)?);
         // Finishing and asking are not refused, because they end waits (R52).
         let _permit = match call {
-            Call::Run(_) | Call::Prepare(..) => {
-                Some(self.admission.admit(Memory::MessageTwice, bytes)?)
-            }
+            Call::Run(_) | Call::Prepare(..) => match if_late {
+                Some(refusal) => return Err(refusal.await),
+                None => Some(self.admission.admit(Memory::MessageTwice, bytes)?),
+            },
             Call::Finish(..) | Call::Ask(_) | Call::Close => None,
+            Call::ReadCalls(_) | Call::InheritCalls(_) => None,
         };
         match self.serve_call(replica, call, cx).await {
             Attempt::Done(reply) => wire::encode_reply(reply?),
@@ -166,14 +168,7 @@ impl Service {
                 {
                     tokio::time::sleep(pause).await;
                 }
-                match (call, cx.call) {
-                    (Call::Run(run), Some(attempt)) => {
-                        let calls = self.calls()?;
-                        let verdict = calls.run_transaction(replica, &run, attempt, cx.deadline_ns);
-                        verdict.await.map(Reply::Verdict)
-                    }
-                    (call, _) => self.transactions()?.serve(replica, call, cx.deadline_ns).await,
-                }
+                self.calls()?.serve(replica, (call, cx.call), cx.deadline_ns).await
             };
             let served = served.await;
             if let Some((trace, begun_ns)) = traced {

@@ -9,6 +9,7 @@ use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::TransactionReplyKind as Kind;
 use stator_proto::peer::v1::transaction_call::Call as Sent;
 use stator_replicas::transactions::{Call, Reply, Results, Share, Transaction, Verdict, Work};
+use stator_storage::partition::calls::CallPage;
 use stator_storage::partition::evaluator::too_much_read;
 use stator_storage::partition::transactions::{
     AttemptId, Effect, Fate, Owner, Place, SharedToken, Token,
@@ -51,6 +52,8 @@ pub(super) fn encode_call(call: &Call) -> Bytes {
         }
         Call::Ask(attempt) => Sent::Ask(attempt_to_wire(*attempt)),
         Call::Close => Sent::Close(true),
+        Call::ReadCalls(from) => Sent::ReadCalls(from.clone()),
+        Call::InheritCalls(page) => Sent::InheritCalls(page.encode()),
     };
     wire::TransactionCall { call: Some(call) }.encode_to_vec().into()
 }
@@ -93,6 +96,8 @@ fn call_from_wire(call: Sent) -> Option<Call> {
         Sent::Finish(call) => Call::Finish(attempt_from_wire(call.attempt?), call.time),
         Sent::Ask(attempt) => Call::Ask(attempt_from_wire(attempt)),
         Sent::Close(_) => Call::Close,
+        Sent::ReadCalls(from) => Call::ReadCalls(from),
+        Sent::InheritCalls(page) => Call::InheritCalls(Box::new(CallPage::decode(page)?)),
     })
 }
 
@@ -160,7 +165,12 @@ fn work_from_wire(work: wire::TransactionWork) -> Option<Work> {
 /// # Errors
 /// The items that were read are too large for a message.
 pub(super) fn encode_reply((reply, read_units): ReplyWithUnits) -> Result<Bytes> {
+    let (mut calls, mut next_key) = Default::default();
     let (kind, results, time) = match reply {
+        Some(Reply::Calls(page, next)) => {
+            (calls, next_key) = (page.encode(), next);
+            (Kind::Calls, Vec::new(), 0)
+        }
         None => (Kind::Gone, Vec::new(), 0),
         Some(Reply::Verdict(Verdict::Evaluated(results))) => (Kind::Evaluated, results, 0),
         Some(Reply::Verdict(Verdict::Replayed)) => (Kind::Replayed, Vec::new(), 0),
@@ -191,7 +201,7 @@ pub(super) fn encode_reply((reply, read_units): ReplyWithUnits) -> Result<Bytes>
         Ok(wire::ActionResults { results })
     };
     let results = results.into_iter().map(of_share).collect::<Result<_>>()?;
-    Ok(wire::TransactionReply { kind: kind.into(), results, time, read_units }
+    Ok(wire::TransactionReply { kind: kind.into(), results, time, calls, next_key, read_units }
         .encode_to_vec()
         .into())
 }
@@ -212,6 +222,10 @@ pub(super) fn decode_reply(bytes: Bytes) -> Result<ReplyWithUnits> {
         Kind::Replayed => Reply::Verdict(Verdict::Replayed),
         Kind::Prepared => Reply::Prepared(results.pop().ok_or_else(invalid)?, time),
         Kind::Finished => Reply::Finished,
+        Kind::Calls => {
+            let page = CallPage::decode(reply.calls).ok_or_else(invalid)?;
+            Reply::Calls(Box::new(page), reply.next_key)
+        }
         Kind::Closed | Kind::Closing => Reply::Closed(kind == Kind::Closed),
         Kind::Running => Reply::Fate(Fate::Running),
         Kind::Committed => Reply::Fate(Fate::Committed(time)),

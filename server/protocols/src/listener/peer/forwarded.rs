@@ -132,11 +132,9 @@ impl PeerService {
         };
         let answer = async {
             if message.operation() == wire::Operation::Transaction {
-                if self.entry.late_writes.is_late(cx) {
-                    return Err(self.entry.late_writes.refuse(cx).await);
-                }
-                let call =
-                    self.node.service.serve_forwarded_call(&replica, message.request.clone(), cx);
+                let (late, request) = (&self.entry.late_writes, message.request.clone());
+                let if_late = late.is_late(cx).then(|| late.refuse(cx));
+                let call = self.node.service.serve_forwarded_call(&replica, request, if_late, cx);
                 return Box::pin(call).await;
             }
             if message.operation() == wire::Operation::ConfirmIndex {

@@ -4,6 +4,7 @@
 //! - The entry that has a write also has its record (R92).
 //! - A write runs only if the fence of its item is its attempt's own. For a first attempt, there
 //!   must be none (R93).
+//! - A closed partition evaluates no write of a call, so its records are final (R96).
 //! - A fence is stored as a token, so a first attempt usually checks only the filter of tokens.
 
 use std::ops::ControlFlow;
@@ -21,11 +22,11 @@ use super::{PartitionEvaluator, PartitionOutcome, PartitionRequest, WriteOutcome
 use crate::engine::Direction;
 use crate::error::Result;
 use crate::item::WALL_SHIFT;
-use crate::key::EngineKey;
 use crate::machine::Draft;
 use crate::mutation::{Mutation, planted};
 use crate::partition::calls::{
-    self, CallGap, CallRecord, CallStep, CallTicket, Fence, KeptAnswer, KeptAttributes, WriteId,
+    self, CallGap, CallPage, CallRecord, CallStep, CallTicket, Fence, KeptAnswer, KeptAttributes,
+    WriteId,
 };
 use crate::partition::entry;
 use crate::partition::transactions::records::{Record as _, StoredToken, Summary, TokenRecord};
@@ -60,6 +61,7 @@ pub(super) fn step_weight(step: &CallStep) -> usize {
     match step {
         CallStep::Fence(_, keys) => RECORD_BYTES * (1 + keys.len()),
         CallStep::Forget(keys, _) => RECORD_BYTES * (1 + keys.len() / 2),
+        CallStep::Inherit(page) => RECORD_BYTES * 3 + page.bytes(),
     }
 }
 
@@ -123,6 +125,7 @@ impl PartitionEvaluator {
         let entry = self.in_flight.back_mut().filter(|entry| entry.index == draft.index);
         if let Some(entry) = entry.filter(|_| !planted(Mutation::CallNotRecorded)) {
             CallRecord::push(&mut entry.calls, WriteId::new(ticket.id, key), answer);
+            entry.inherited_ms = None;
             draft.pending_bytes = RECORD_BYTES + entry.calls.len();
         }
     }
@@ -130,11 +133,9 @@ impl PartitionEvaluator {
     /// Adds the record of a draft's calls to its payload. Returns the number of writes added.
     pub(super) fn seal_calls(&mut self, draft: &mut Draft) -> u32 {
         let entry = self.in_flight.iter_mut().rfind(|entry| entry.index == draft.index);
-        let writes = entry.map(|entry| std::mem::take(&mut entry.calls)).unwrap_or_default();
-        if writes.is_empty() {
-            return 0;
-        }
-        let wall_ms = self.agreed_wall_ms(draft).unwrap_or(u64::MAX);
+        let Some(entry) = entry.filter(|entry| !entry.calls.is_empty()) else { return 0 };
+        let (writes, inherited_ms) = (std::mem::take(&mut entry.calls), entry.inherited_ms);
+        let wall_ms = inherited_ms.or_else(|| self.agreed_wall_ms(draft)).unwrap_or(u64::MAX);
         let record = CallRecord { wall_ms, writes: writes.into() };
         let key = calls::key_of(self.spec.table_id, self.spec.hash_start, draft.index);
         entry::push(&mut draft.payload, &key, Some(&record.seal(&key)));
@@ -152,6 +153,10 @@ impl PartitionEvaluator {
             }
             CallStep::Forget(keys, gap) => {
                 self.forget_calls(&keys, gap, draft);
+                Ok(PartitionOutcome::Done)
+            }
+            CallStep::Inherit(page) => {
+                self.inherit_calls(*page, draft);
                 Ok(PartitionOutcome::Done)
             }
         }
@@ -177,12 +182,30 @@ impl PartitionEvaluator {
         // The caller relies on the entry, even if no key belongs here.
         self.push_summary(self.state.transactions, draft);
         for key in keys {
-            self.known.tokens.add(&key, wall_ms, from_ms);
             let record = TokenRecord { fingerprint: fence.0, wall_ms };
-            self.set_token(key, Some(StoredToken { record, read_units: Bytes::new() }), draft);
+            self.add_token(key, StoredToken { record, read_units: Bytes::new() }, from_ms, draft);
         }
-        self.advance_token_bound(wall_ms, draft);
         Ok(Some(fence))
+    }
+
+    fn inherit_calls(&mut self, page: CallPage, draft: &mut Draft) {
+        let (CallPage { gap_until_ms, record, tokens }, old) = (page, self.state.transactions);
+        let call_gap =
+            CallGap { until_ms: gap_until_ms.max(old.call_gap.until_ms), ..old.call_gap };
+        self.push_summary(Summary { call_gap, ..old }, draft);
+        let from_ms = self.fences_from_ms(draft);
+        for token in tokens {
+            if self.spec.owns(token.hash) {
+                let key = self.token_key(token.hash, token.text);
+                self.add_token(key, token.stored, from_ms, draft);
+            }
+        }
+        if let Some(entry) = self.in_flight.back_mut().filter(|_| !record.writes.is_empty()) {
+            let earlier_ms = if entry.calls.is_empty() { Some(0) } else { entry.inherited_ms };
+            entry.inherited_ms = earlier_ms.map(|ms| ms.max(record.wall_ms));
+            entry.calls.extend_from_slice(&record.writes);
+            draft.pending_bytes = RECORD_BYTES + entry.calls.len();
+        }
     }
 
     fn forget_calls(&mut self, keys: &[Bytes], gap: CallGap, draft: &mut Draft) {
@@ -224,7 +247,7 @@ impl PartitionEvaluator {
                 return Ok(ControlFlow::Break(()));
             }
             bytes += RECORD_BYTES + value.len();
-            let copy = CallRecord::open(&key, &value)?.upper_part(at);
+            let copy = CallRecord::open(&key, &value)?.part(&(at..=u64::MAX));
             copies.extend(copy.map(|copy| (calls::index_in(&key), copy)));
             Ok(ControlFlow::Continue(()))
         })?;
@@ -235,8 +258,7 @@ impl PartitionEvaluator {
     }
 
     fn fence_key(&self, id: u128, key: &Key) -> Bytes {
-        let text = WriteId::new(id, key).fence_text();
-        EngineKey::Token { table_id: self.spec.table_id, hash: key.hash(), text }.encode()
+        self.token_key(key.hash(), WriteId::new(id, key).fence_text())
     }
 
     /// Fences from before this wall time have expired.

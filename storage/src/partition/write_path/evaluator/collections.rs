@@ -112,10 +112,7 @@ impl PartitionEvaluator {
 
     /// Reports that an item's collection has this size.
     pub(super) fn metrics(&self, key: &Key, size_bytes: u64) -> ItemCollectionMetrics {
-        let schema = &self.spec.key_schema;
-        let mut item_collection_key = key.to_attributes(schema);
-        item_collection_key.retain(|name, _| *name == schema.partition.name);
-        ItemCollectionMetrics { item_collection_key, size_bytes }
+        ItemCollectionMetrics::of(key, &self.spec.key_schema, size_bytes)
     }
 }
 

@@ -53,6 +53,8 @@ pub(super) struct InFlightEntry {
     pub(super) highest_stamp: u64,
     /// The writes for the record of its calls, until it is sealed.
     pub(super) calls: Vec<u8>,
+    /// The time of those writes, if all are from before a truncation.
+    pub(super) inherited_ms: Option<u64>,
 }
 
 /// Why an item is written.
@@ -280,6 +282,7 @@ impl PartitionEvaluator {
                     after: state.clone(),
                     highest_stamp: self.highest_stamp,
                     calls: Vec::new(),
+                    inherited_ms: None,
                 });
             }
         }

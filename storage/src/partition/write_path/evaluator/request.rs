@@ -64,7 +64,7 @@ pub enum PartitionRequest {
     /// A step of a trigger.
     #[doc(hidden)]
     Trigger(TriggerStep),
-    /// A step of a retry, or the removal of old calls.
+    /// A step of a retry, or a change of the remembered calls.
     Calls(CallStep),
     /// Run the writes of the inner request as an attempt of a call.
     Identified(Box<(CallTicket, Self)>),
@@ -79,6 +79,14 @@ impl PartitionRequest {
         match ticket {
             Some(ticket) => Self::Identified(Box::new((ticket, self))),
             None => self,
+        }
+    }
+
+    /// Whether the request is an attempt of a call.
+    pub(super) fn is_in_call(&self) -> bool {
+        match self {
+            Self::Metered(request) => request.is_in_call(),
+            request => matches!(request, Self::Identified(_)),
         }
     }
 
@@ -102,7 +110,7 @@ impl PartitionRequest {
             | Self::Trim(_)
             | Self::Forget { .. }
             | Self::Trigger(_)
-            | Self::Calls(CallStep::Forget(..)) => true,
+            | Self::Calls(CallStep::Forget(..) | CallStep::Inherit(_)) => true,
             Self::Archive(step) => !matches!(step, ArchiveStep::Load { .. }),
             // A table is deleted only after its splits are cancelled.
             Self::Split(_, SplitStep::Cancel) => true,
@@ -187,6 +195,8 @@ pub enum PartitionOutcome {
     Split(SplitOutcome),
     /// The new fence of a retry. `None` if a later attempt has set one.
     Fenced(Option<Fence>),
+    /// The writes of a call were not evaluated, because the table is being deleted (R96).
+    Gone,
     /// The request was carried out.
     Done,
     /// The outcome of a metered request, and the capacity that it consumed.

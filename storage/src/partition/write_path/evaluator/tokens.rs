@@ -56,7 +56,8 @@ impl PartitionEvaluator {
         let mut last = None;
         for hash in hashes.filter(|hash| self.spec.owns(*hash)) {
             if last.replace(hash) != Some(hash)
-                && let Some(known) = self.live_token(&self.token_key(hash, token), from_ms)?
+                && let Some(known) =
+                    self.live_token(&self.token_key(hash, token.text.clone()), from_ms)?
             {
                 let is_same = known.fingerprint == token.fingerprint;
                 return Ok(Some(if is_same {
@@ -77,14 +78,26 @@ impl PartitionEvaluator {
         read_units: Bytes,
         draft: &mut Draft,
     ) {
-        let key = self.token_key(hash, token);
-        self.known.tokens.add(&key, wall_ms, from_ms);
+        let key = self.token_key(hash, token.text.clone());
         let record = TokenRecord { fingerprint: token.fingerprint, wall_ms };
-        self.set_token(key, Some(StoredToken { record, read_units }), draft);
+        self.add_token(key, StoredToken { record, read_units }, from_ms, draft);
+    }
+
+    /// Stores a token or a fence under its engine key.
+    pub(super) fn add_token(
+        &mut self,
+        key: Bytes,
+        token: StoredToken,
+        from_ms: u64,
+        draft: &mut Draft,
+    ) {
+        let wall_ms = token.record.wall_ms;
+        self.known.tokens.add(&key, wall_ms, from_ms);
+        self.set_token(key, Some(token), draft);
         self.advance_token_bound(wall_ms, draft);
     }
 
-    fn token_key(&self, hash: u64, token: &Token) -> Bytes {
-        EngineKey::Token { table_id: self.spec.table_id, hash, text: token.text.clone() }.encode()
+    pub(super) fn token_key(&self, hash: u64, text: Bytes) -> Bytes {
+        EngineKey::Token { table_id: self.spec.table_id, hash, text }.encode()
     }
 }

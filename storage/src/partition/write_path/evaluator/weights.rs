@@ -69,6 +69,7 @@ impl PartitionEvaluator {
             | PartitionOutcome::Closed(_)
             | PartitionOutcome::Split(_)
             | PartitionOutcome::Fenced(_)
+            | PartitionOutcome::Gone
             | PartitionOutcome::Done => 0,
             PartitionOutcome::Metered(outcome, _) => self.outcome_weight(outcome),
         }

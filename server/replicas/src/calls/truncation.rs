@@ -1,0 +1,33 @@
+//! Reads the calls of a truncated table's partition, for its successor (R96).
+
+use bytes::Bytes;
+use stator_model::Error;
+use stator_storage::partition::calls::CallPage;
+use stator_storage::partition::transactions::records::{Record as _, Summary};
+
+use super::{Calls, losses_before};
+use crate::Replica;
+use crate::transactions::{Failure, Reply};
+
+/// A page fits into one entry, and a retry reads it quickly.
+const PAGE_BYTES: usize = 128 << 10;
+
+impl Calls {
+    pub(super) async fn read_page(&self, replica: &Replica, from: Bytes) -> Result<Reply, Failure> {
+        let (retention, _) = self.retention();
+        let losses = losses_before(replica.view.applied());
+        let read = self.with_index(replica, 0, move |_, reader, spec| {
+            let summary = Summary::read(reader, &Summary::key(spec.group))?.unwrap_or_default();
+            Ok((summary, CallPage::read(reader, spec, (&from, PAGE_BYTES), retention)?))
+        });
+        let (Summary { is_closed, call_gap: gap, .. }, (mut page, next)) = read.await?;
+        if !is_closed {
+            return Err(Error::internal("the partition still accepts calls").into());
+        }
+        let until_ms = if gap.losses < losses { retention.now_ms } else { gap.until_ms };
+        if next.is_none() && until_ms > retention.from_ms {
+            page.gap_until_ms = until_ms;
+        }
+        Ok(Reply::Calls(Box::new(page), next))
+    }
+}
