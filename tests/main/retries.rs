@@ -13,7 +13,7 @@ use crate::in_process::Cluster;
 use crate::server::membership::healing::{join, set_state, set_table_copies, voters, wait_until};
 use crate::server::membership::joining::describe_with_tables;
 use crate::server::support::baseline::metric;
-use crate::splits::{split, start, steady};
+use crate::splits::{client_of, split, start, steady};
 
 /// A table with the key `id`.
 const TABLE: &str = "music";
@@ -314,7 +314,7 @@ async fn leader(cluster: &Cluster) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_are_remembered_through_a_failover_a_restart_a_split_and_a_move() {
+async fn calls_are_remembered_through_a_failover_a_restart_a_split_a_move_and_truncations() {
     let mut cluster = start(3, steady).await;
     cluster.create_table(TABLE).await;
     // Both children get some of these items.
@@ -352,6 +352,43 @@ async fn calls_are_remembered_through_a_failover_a_restart_a_split_and_a_move() 
     })
     .await;
     expect_answers(&cluster.endpoint(3), &keys, 5);
+
+    let update = json!({
+        "TableName": TABLE, "Key": {"id": {"S": "paid"}},
+        "UpdateExpression": "ADD n :one", "ExpressionAttributeValues": {":one": {"N": "1"}},
+    });
+    let transaction = json!({"TransactItems": [{"Update": update}], "ClientRequestToken": "once"});
+    let (server, client) = (cluster.endpoint(3), client_of(&cluster).await);
+    send(&server, "TransactWriteItems", &transaction);
+    for partitions in [3, 1] {
+        let truncate = client.truncate_table().table_name(TABLE).partitions(partitions);
+        truncate.send().await.expect("truncated");
+        client.wait_until_active(TABLE).await.expect("active");
+        expect_answers(&server, &keys, 5);
+        send(&server, "TransactWriteItems", &transaction);
+        // This call was overtaken by its retry before the truncation.
+        assert_eq!(raise_to(5, &keys[0]).attempt(&server, 1).status, 500);
+        let scan = json!({"TableName": TABLE, "ConsistentRead": true});
+        assert_eq!(send(&server, "Scan", &scan)["Count"], 0);
+        assert_eq!(count(&Call::add(&format!("new-{partitions}")).retry(&server)), 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retried_batch_lists_nothing_as_unprocessed() {
+    let local = LocalOptions::new().extensions(true).start().await.expect("started");
+    let (server, keys) = (local.endpoint(), ["a", "b", "c", "d"]);
+    send(server, "CreateTable", &definition(TABLE, &["id"]));
+    let writes = keys.map(|key| json!({"PutRequest": {"Item": item(key, 1)}}));
+    let call = Call::new("BatchWriteItem", &json!({"RequestItems": {"music": writes}}));
+    assert_eq!(ok(&call.attempt(server, 1))["UnprocessedItems"], json!({}));
+    keys.iter().for_each(|key| put(server, &item(key, 7)));
+
+    // The SDK would send unprocessed writes under a new id.
+    local.add_fault(Fault::new(FaultKind::Unprocessed)).expect("valid");
+    assert_eq!(ok(&call.retry(server))["UnprocessedItems"], json!({}));
+    assert_eq!(keys.map(|key| stored(server, key)), [7; 4]);
+    assert_ne!(ok(&call.with_id("another").attempt(server, 1))["UnprocessedItems"], json!({}));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -55,8 +55,7 @@ struct AttemptName {
 
 impl AttemptName {
     fn first() -> Self {
-        let id = format!("{:016x}{:016x}", stator_machine::random(), stator_machine::random());
-        Self { id, number: 1 }
+        Self { id: stator_cli_base::random_token(), number: 1 }
     }
 }
 

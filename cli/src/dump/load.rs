@@ -148,8 +148,8 @@ fn encoding(name: &str) -> Result<&'static Encoding, String> {
 }
 
 pub(crate) async fn load(load: LoadArgs) -> Result<(), Failure> {
-    // Resend writes with an unknown result, so that a load outlasts a change of leader. A load
-    // replaces the items with its keys in any case, also those that others write meanwhile.
+    // A load also outlasts a change of leader in a cluster that remembers no calls. It replaces
+    // the items with its keys in any case, also those that others write meanwhile.
     let mut retry = RetryPolicy::default();
     retry.resend_uncertain_writes = true;
     let connection = load.endpoints.connect_with(retry)?.about(&load.table);

@@ -16,6 +16,8 @@ use crate::records::{CATALOG_NAME, PartitionRecord, TableRecord};
 use crate::requests::{self, held, set};
 
 const NOTE: &str = "call_note";
+/// The call that has created a table.
+const CREATOR: &str = "created_by_call";
 
 /// The key of a table's record.
 pub fn table_key(name: &str) -> Item {
@@ -42,6 +44,23 @@ pub fn keep(call: CallAttempt, note: AttributeValue) -> UpdateItem {
 /// Reads the note from the attributes that a write has returned.
 pub fn note_in(attributes: Option<EncodedItem>) -> Result<Option<AttributeValue>> {
     Ok(attributes.map(|item| item.decode()).transpose()?.and_then(|mut item| item.remove(NOTE)))
+}
+
+/// The item of a table that a call creates.
+pub fn new_table(table: &TableRecord, call: Option<CallAttempt>) -> Item {
+    let mut item = table.to_item();
+    item.extend(call.map(|call| (CREATOR.to_owned(), id_value(call))));
+    item
+}
+
+/// Whether the table that has this name now was created by the call.
+pub async fn has_created(
+    catalog: &CatalogClient<impl CatalogTransport>,
+    name: &str,
+    call: Option<CallAttempt>,
+) -> Result<bool> {
+    let item = catalog.get(table_key(name)).await?;
+    Ok(item.is_some_and(|mut item| item.remove(CREATOR) == call.map(id_value)))
 }
 
 /// Like [`CatalogClient::change`], with the table's [`summary`] as the note. A call writes even
@@ -98,10 +117,14 @@ fn update_of(key: Item) -> UpdateItem {
     UpdateItem { table_name: CATALOG_NAME.to_owned(), key, ..UpdateItem::default() }
 }
 
+fn id_value(call: CallAttempt) -> AttributeValue {
+    format!("{:x}", call.id).as_str().into()
+}
+
 fn with_note(mut request: UpdateItem, call: CallAttempt, note: AttributeValue) -> UpdateItem {
     set(&mut request, NOTE, note);
     // A partition does not remember a write that changes nothing.
-    set(&mut request, "call_id", format!("{:x}", call.id).as_str().into());
+    set(&mut request, "call_id", id_value(call));
     UpdateItem { return_values: ReturnValues::UpdatedNew, ..request }
 }
 

@@ -5,12 +5,16 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use stator_catalog::records::record_key;
 use stator_model::api::{
-    CreateBackup, DeleteBackup, DeleteTable, RestoreTableFromBackup, TruncateTable,
+    CreateBackup, DeleteBackup, DeleteTable, PutItem, RestoreTableFromBackup, TruncateTable,
 };
 use stator_model::call::CallAttempt;
+use stator_model::key::Key;
+use stator_model::limits::TRUNCATED_CALL_BYTES_MAX;
 use stator_model::schema::TableStatus;
-use stator_model::{Answer, ErrorKind, Request, Result};
+use stator_model::{Answer, EncodedItem, ErrorKind, Item, Request, Result};
+use stator_replicas::transactions::Call;
 use stator_server_data::context::CallContext;
+use stator_storage::partition::calls::CallPage;
 use stator_test_support::http;
 use stator_test_support::wait::until;
 
@@ -128,6 +132,8 @@ async fn no_attempt_changes_a_table_after_a_later_one() {
     attempt(&node, (4, 1), &create).await.expect("created again");
     let again = settled_id(&node, "songs").await.expect("it exists");
     attempt(&node, (3, 1), &delete).await.expect_err("it is late");
+    let lost = attempt(&node, (1, 4), &create).await.expect_err("it is another table");
+    assert_eq!(lost.kind(), ErrorKind::AnswerLost);
     assert_eq!(settled_id(&node, "songs").await, Some(again));
     assert_eq!(metric(&node, "stator_catalog_listings_total"), listings, "calls are no records");
     node.shutdown().await;
@@ -187,5 +193,56 @@ async fn a_backup_is_created_restored_and_deleted_once() {
     assert_eq!((deleted.backup_arn.as_str(), deleted.backup_name.as_str()), (&*arn, "nightly"));
     attempt(&node, (2, 3), &create).await.expect_err("the backup is deleted");
     assert_eq!(records().count("backup").await.expect("counted"), 0);
+
+    // A first attempt has only chosen its id, long ago.
+    let mut cx = context(&node);
+    cx.call = Some(CallAttempt { id: 5, number: 1 });
+    let noted = node.inner.service.records.keep_note("00000000001000-00000007".into(), &cx).await;
+    noted.expect("written");
+    let arn = backup(attempt(&node, (5, 2), &create).await).backup_arn;
+    assert_eq!(backup(attempt(&node, (5, 3), &create).await).backup_arn, arn);
+    assert_eq!(records().count("backup").await.expect("counted"), 1);
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_retry_fails_if_a_truncation_has_not_kept_all_calls() {
+    let node = empty_node().await;
+    attempt(&node, (1, 1), &new_table("songs").into()).await.expect("created");
+    settled_id(&node, "songs").await.expect("it exists");
+    let table = node.inner.service.records.table("songs", &context(&node)).await.expect("read");
+    // These tokens have 64 KiB each, and do not expire.
+    let token = |n: u32| {
+        let fields = [[0; 16].as_slice(), &[0x7f; 8], &[0; 64 << 10]].concat();
+        let length = (fields.len() as u32).to_be_bytes();
+        [[0; 8].as_slice(), &4u32.to_be_bytes(), &n.to_be_bytes(), &length, &fields].concat()
+    };
+    for first in (0..=(TRUNCATED_CALL_BYTES_MAX >> 16) as u32).step_by(8) {
+        let page = [vec![0; 20], (first..first + 8).flat_map(token).collect()].concat();
+        let call = Call::InheritCalls(Box::new(CallPage::decode(page.into()).expect("a page")));
+        node.inner.service.call_partition(&table, 0, call, &context(&node)).await.expect("stored");
+    }
+    attempt(&node, (2, 1), &TruncateTable::new("songs").into()).await.expect("truncated");
+    settled_id(&node, "songs").await.expect("it exists");
+
+    let partition = &table.record.partitions[0];
+    let put = |key: String| {
+        let item = Item::from([("id".to_owned(), key.as_str().into())]);
+        let key = Key::of_key_attributes(table.schema(), &item).expect("a key");
+        let put = PutItem {
+            table_name: "songs".to_owned(),
+            item: EncodedItem::encode(&item),
+            ..PutItem::default()
+        };
+        (key.hash() <= partition.last_hash).then_some(put)
+    };
+    let put = (0..).find_map(|n: u32| put(n.to_string())).expect("an item of that partition");
+    let send = async |id, number| {
+        let mut cx = context(&node);
+        cx.call = Some(CallAttempt { id, number });
+        node.inner.service.write(&put, &cx).await.map(drop).map_err(|it| it.kind())
+    };
+    assert_eq!([send(3, 1).await, send(3, 2).await], [Ok(()), Ok(())]);
+    assert_eq!(send(4, 2).await, Err(ErrorKind::AnswerLost));
     node.shutdown().await;
 }

@@ -1,6 +1,9 @@
 //! A node is paused, as by SIGSTOP. Its callers only wait longer, and the other nodes do not wait
 //! for it.
 
+use std::io::Write as _;
+use std::ops::Range;
+use std::process::Stdio;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -10,7 +13,7 @@ use stator::{Client, GrpcTransport, KeyType};
 use stator_test_support::cluster::{Cluster, cluster};
 
 use stator_test_support::process::{
-    Database, Node, PATIENCE, Running, directory, eventually, signal,
+    Database, Node, PATIENCE, Process, Running, directory, eventually, program, signal,
 };
 
 /// The number of cancelled requests, their callers, and their timeout. `h2` would close the
@@ -88,7 +91,7 @@ fn a_new_table_is_usable_at_once_while_a_node_is_paused() {
 }
 
 #[test]
-fn a_write_and_a_load_succeed_although_the_first_endpoint_is_paused() {
+fn a_write_and_a_load_succeed_although_a_node_is_paused() {
     let cluster = Cluster::start(&[]);
     cluster.create_table();
     let database = &cluster.database;
@@ -104,4 +107,23 @@ fn a_write_and_a_load_succeed_although_the_first_endpoint_is_paused() {
     loaded.ok();
     assert_eq!(run("item|get|music|a").json()["n"], 1);
     assert_eq!(cluster.count(), 201);
+
+    // This load has used all nodes when the pause begins.
+    let mut command = program(database.dir());
+    command.args(["load", "music", "--timeout", "60", "--endpoints", database.endpoints()]);
+    let mut load = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::null()));
+    let mut input = load.stdin.take().expect("a pipe");
+    let line = |n| format!("{{\"artist\":\"{n}\",\"text\":\"{n:0500}\"}}\n");
+    let mut send =
+        |numbers: Range<u32>| input.write_all(numbers.map(line).collect::<String>().as_bytes());
+    send(0..3000).expect("written");
+    assert!(eventually(|| cluster.count().as_u64() > Some(201)));
+    let paused = cluster.pids()[1];
+    signal(paused, Signal::STOP);
+    let sent = send(3000..4000);
+    drop(input);
+    let status = load.wait();
+    signal(paused, Signal::CONT);
+    assert!(status.expect("ended").success() && sent.is_ok());
+    assert_eq!(cluster.count(), 4001);
 }

@@ -5,7 +5,7 @@ use stator_catalog::calls::{deleted_table, summary};
 use stator_catalog::records::{Fields, malformed, number};
 use stator_machine::random;
 use stator_model::api::split_backup_arn;
-use stator_model::{AttributeValue, Error, Item, Result};
+use stator_model::{AttributeValue, Item, Result};
 use stator_server_data::context::CallContext;
 use stator_server_data::serve::records::answer_lost;
 
@@ -22,18 +22,12 @@ impl Backups {
         Ok(first.as_ref().and_then(AttributeValue::as_s).map_or(id, str::to_owned))
     }
 
-    /// The time in a new backup's id.
-    ///
-    /// # Errors
-    /// The id is so old that the table might release the backup before it has a record.
-    pub(super) fn requested_ms(&self, id: &str) -> Result<u64> {
+    /// The time in a new backup's id. `None` if it is so old that the table might release the
+    /// backup before it has a record.
+    pub(super) fn requested_ms(&self, id: &str) -> Result<Option<u64>> {
         let requested_ms = BackupRecord::created_ms_of(id).ok_or_else(|| malformed("id"))?;
-        if self.clock.wall_ms().saturating_sub(requested_ms) > ABANDONED_AFTER_MS / 2 {
-            return Err(Error::validation(
-                "This call began too long ago, and has created no backup: request a new one",
-            ));
-        }
-        Ok(requested_ms)
+        let age_ms = self.clock.wall_ms().saturating_sub(requested_ms);
+        Ok((age_ms <= ABANDONED_AFTER_MS / 2).then_some(requested_ms))
     }
 
     /// The backup that an earlier attempt of the call has created, as it is now.

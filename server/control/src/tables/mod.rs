@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use stator_catalog::calls;
 use stator_catalog::index_updates::{check_billing, update_indexes};
 use stator_catalog::indexes::{IndexRecord, entries_of};
 use stator_catalog::options::{StoredOptions, TableOptions};
@@ -155,7 +156,13 @@ impl TableOperations {
         };
         finish(&mut record);
         check_billing(&record)?;
-        if !self.service.records.client_in_call(cx).create(&record.to_item()).await? {
+        if !self
+            .service
+            .records
+            .client_in_call(cx)
+            .create(&calls::new_table(&record, cx.call))
+            .await?
+        {
             return Err(exists());
         }
         Ok(record)
@@ -332,7 +339,9 @@ impl TableOperations {
         cx: &CallContext,
     ) -> Result<TableRecord> {
         let table = self.service.table_record(name, cx).await?;
-        table.ok_or_else(|| answer_lost(&format!("the table {name}")))
+        // If the call's table still exists now, that record was its own.
+        let exists = calls::has_created(&self.service.records(cx), name, cx.call).await?;
+        table.filter(|_| exists).ok_or_else(|| answer_lost(&format!("the table {name}")))
     }
 }
 

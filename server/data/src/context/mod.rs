@@ -207,7 +207,7 @@ impl CallContext {
     /// Whether the request is a retry that a client has sent to this node. Its answer must not ask
     /// for a part of it again: an earlier attempt may have applied that part, and the client's next
     /// call has another id.
-    pub(crate) fn is_clients_retry(&self) -> bool {
+    pub fn is_clients_retry(&self) -> bool {
         self.target.is_none() && self.call.is_some_and(CallAttempt::is_retry)
     }
 

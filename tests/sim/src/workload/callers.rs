@@ -413,6 +413,7 @@ pub(crate) fn write_outcomes(
         | PartitionOutcome::Sums { .. }
         | PartitionOutcome::Closed(_)
         | PartitionOutcome::Fenced(_)
+        | PartitionOutcome::Gone
         | PartitionOutcome::Done => &[],
         PartitionOutcome::Metered(outcome, _) => write_outcomes(outcome),
     }

@@ -161,11 +161,11 @@ impl<'a> FaultyItems<'a> {
     ) -> Result<(Cow<'r, Request>, Unprocessed)> {
         let subject = self.subject(targets, cx);
         let draw = |kind| self.faults.draw(kind, &subject);
-        let sizes = batches::sizes(request);
+        let sizes = if cx.is_clients_retry() { Vec::new() } else { batches::sizes(request) };
         if let Some(injection) = draw(FaultKind::Throttle)
             && let Some(&first) = injection.targets.first()
         {
-            // A batch fails only if none of its tables can be served.
+            // A batch fails only if none of its tables can be served, or if it is a retry.
             if injection.targets.len() < sizes.len() {
                 return Ok(batches::split(request, &injection.targets, Some(u32::MAX)));
             }
