@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use stator_catalog::records::record_key;
+use stator_catalog::records::{Truncation, record_key};
 use stator_model::api::{
     CreateBackup, DeleteBackup, DeleteTable, PutItem, RestoreTableFromBackup, TruncateTable,
 };
@@ -224,25 +224,46 @@ async fn a_retry_fails_if_a_truncation_has_not_kept_all_calls() {
     }
     attempt(&node, (2, 1), &TruncateTable::new("songs").into()).await.expect("truncated");
     settled_id(&node, "songs").await.expect("it exists");
+    expect_gap(&node, "songs").await;
+    node.shutdown().await;
+}
 
-    let partition = &table.record.partitions[0];
-    let put = |key: String| {
-        let item = Item::from([("id".to_owned(), key.as_str().into())]);
-        let key = Key::of_key_attributes(table.schema(), &item).expect("a key");
-        let put = PutItem {
-            table_name: "songs".to_owned(),
-            item: EncodedItem::encode(&item),
-            ..PutItem::default()
-        };
-        (key.hash() <= partition.last_hash).then_some(put)
-    };
-    let put = (0..).find_map(|n: u32| put(n.to_string())).expect("an item of that partition");
+#[tokio::test]
+async fn a_retry_fails_if_another_controller_has_begun_the_truncation() {
+    let node = empty_node().await;
+    attempt(&node, (1, 1), &new_table("songs").into()).await.expect("created");
+    settled_id(&node, "songs").await.expect("it exists");
+    let (records, cx) = (&node.inner.service.records, context(&node));
+    let mut table = records.table("songs", &cx).await.expect("read").record.clone();
+    table.lineage.truncation =
+        Some(Truncation { table_id: table.id, time_ms: 0, partitions: None });
+    (table.name, table.status) = ("successor".to_owned(), TableStatus::Creating);
+    table.id = records.new_table_id(&cx).await.expect("an id");
+    for (number, partition) in (0..).zip(&mut table.partitions) {
+        partition.group.0 = u64::from(table.id) << 32 | number;
+    }
+    assert!(records.client(&cx).create(&table.to_item()).await.expect("written"));
+    settled_id(&node, "successor").await.expect("it exists");
+    expect_gap(&node, "successor").await;
+    node.shutdown().await;
+}
+
+/// A table's first partition serves first attempts and their retries, but no unknown retry.
+async fn expect_gap(node: &Node, name: &str) {
+    let service = &node.inner.service;
+    node.inner.catalog.tables.remove(name);
+    let table = service.records.table(name, &context(node)).await.expect("read");
+    let mut items =
+        (0..).map(|n: u32| Item::from([("id".to_owned(), n.to_string().as_str().into())]));
+    let hash = |item: &Item| Key::of_key_attributes(table.schema(), item).expect("a key").hash();
+    let item = items.find(|item| hash(item) <= table.record.partitions[0].last_hash);
+    let item = EncodedItem::encode(&item.expect("an item"));
+    let put = PutItem { table_name: name.to_owned(), item, ..PutItem::default() };
     let send = async |id, number| {
-        let mut cx = context(&node);
+        let mut cx = context(node);
         cx.call = Some(CallAttempt { id, number });
-        node.inner.service.write(&put, &cx).await.map(drop).map_err(|it| it.kind())
+        service.write(&put, &cx).await.map(drop).map_err(|it| it.kind())
     };
     assert_eq!([send(3, 1).await, send(3, 2).await], [Ok(()), Ok(())]);
     assert_eq!(send(4, 2).await, Err(ErrorKind::AnswerLost));
-    node.shutdown().await;
 }

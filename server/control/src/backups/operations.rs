@@ -83,40 +83,12 @@ impl Backups {
         })
     }
 
-    async fn store_backup_once(
+    pub(super) async fn store_backup(
         &self,
         request: &CreateBackup,
+        (id, created_ms): (String, u64),
         cx: &CallContext,
     ) -> Result<BackupRecord> {
-        let mut cx = cx.clone();
-        loop {
-            let id = self.new_backup_id(&cx).await?;
-            let key = BackupRecord::key_of(&request.table_name, &id);
-            let store = Box::pin(self.store_backup(request, id, &cx));
-            match self
-                .service
-                .records
-                .once(record_key(BackupRecord::KIND, &key), &cx, store)
-                .await?
-            {
-                AppliedBy::This(Some(backup)) => return Ok(backup),
-                AppliedBy::Earlier(_) => return self.created_earlier(&key, &cx).await,
-                // The fence keeps earlier attempts from using that id. Later ones find the next.
-                AppliedBy::This(None) => {
-                    cx.call.iter_mut().for_each(|it| it.id = it.id.wrapping_add(1))
-                }
-            }
-        }
-    }
-
-    /// Returns `None` if the id is too old.
-    async fn store_backup(
-        &self,
-        request: &CreateBackup,
-        id: String,
-        cx: &CallContext,
-    ) -> Result<Option<BackupRecord>> {
-        let Some(created_ms) = self.requested_ms(&id)? else { return Ok(None) };
         let name = &request.table_name;
         if self.service.records(cx).count(BackupRecord::KIND).await? >= BACKUPS_MAX {
             return Err(limit_reached(format!(
@@ -140,7 +112,7 @@ impl Backups {
         let name = request.backup_name.clone();
         let backup = BackupRecord { name, created_ms, ..self.begin_backup(record, id, cx).await? };
         self.catalog.write_in_call(&Stored(backup.clone(), 0), cx).await?;
-        Ok(Some(backup))
+        Ok(backup)
     }
 
     /// Refuses a backup that could only wait for a key or for the store. If the table has no

@@ -9,16 +9,13 @@ use super::{Calls, losses_before};
 use crate::Replica;
 use crate::transactions::{Failure, Reply};
 
-/// A page fits into one entry, and a retry reads it quickly.
-const PAGE_BYTES: usize = 128 << 10;
-
 impl Calls {
     pub(super) async fn read_page(&self, replica: &Replica, from: Bytes) -> Result<Reply, Failure> {
         let (retention, _) = self.retention();
         let losses = losses_before(replica.view.applied());
         let read = self.with_index(replica, 0, move |_, reader, spec| {
             let summary = Summary::read(reader, &Summary::key(spec.group))?.unwrap_or_default();
-            Ok((summary, CallPage::read(reader, spec, (&from, PAGE_BYTES), retention)?))
+            Ok((summary, CallPage::read(reader, spec, (&from, CallPage::BYTES), retention)?))
         });
         let (Summary { is_closed, call_gap: gap, .. }, (mut page, next)) = read.await?;
         if !is_closed {

@@ -5,11 +5,12 @@
 //! token  hash 8 · length 4 · text · length 4 · the fields of its record
 //! ```
 
-use std::ops::{ControlFlow, RangeInclusive};
+use std::ops::ControlFlow;
 
 use bytes::{BufMut, Bytes};
 
-use super::{CallRecord, Retention, range_of};
+use super::record::put_write;
+use super::{CallRecord, Retention, key_of, range_of};
 use crate::engine::{Direction, KeyRange, Reader};
 use crate::error::Result;
 use crate::key::EngineKey;
@@ -32,8 +33,12 @@ const TEXT_BYTES_MAX: usize = 1024;
 pub struct CallPage {
     /// Calls before this wall time may be missing (R94).
     pub gap_until_ms: u64,
-    pub(in crate::partition) record: CallRecord,
+    /// The time of the writes.
+    pub(in crate::partition) wall_ms: u64,
+    /// As in a [`CallRecord`].
+    pub(in crate::partition) writes: Vec<u8>,
     pub(in crate::partition) tokens: Vec<PagedToken>,
+    token_bytes: usize,
 }
 
 /// A token or a fence, with the parts of its key that do not name its table.
@@ -44,13 +49,16 @@ pub(in crate::partition) struct PagedToken {
     pub stored: StoredToken,
 }
 
-impl PagedToken {
-    fn bytes(&self) -> usize {
-        TOKEN_BYTES + self.text.len() + self.stored.read_units.len()
-    }
-}
-
 impl CallPage {
+    /// About the size of a full page. It fits into one entry, and a retry reads it quickly.
+    pub const BYTES: usize = 128 << 10;
+
+    /// The keys of a partition's first page of tokens, and of its first page of records.
+    #[must_use]
+    pub fn first_keys() -> [Bytes; 2] {
+        [Bytes::new(), key_of(0, 0, 0)]
+    }
+
     /// A page that only says that calls before this wall time are missing.
     #[must_use]
     pub fn gap(until_ms: u64) -> Self {
@@ -58,7 +66,7 @@ impl CallPage {
     }
 
     /// Reads about `bytes_max` from the engine key `from` on, without what has expired. Also returns
-    /// the key of the next page.
+    /// the key of the next page of that kind.
     ///
     /// # Errors
     /// A fault of the engine, or a corrupt record.
@@ -68,33 +76,35 @@ impl CallPage {
         (from, bytes_max): (&Bytes, usize),
         Retention { now_ms, from_ms, .. }: Retention,
     ) -> Result<(Self, Option<Bytes>)> {
-        let (mut page, mut writes, mut bytes, mut next) = (Self::default(), Vec::new(), 0, None);
+        let (mut page, mut bytes, mut next) = (Self::default(), 0, None);
         let mut add = |key: &Bytes, value: &Bytes| -> Result<bool> {
             if bytes > 0 && bytes + value.len() > bytes_max {
                 return Ok(false);
             }
+            bytes += TOKEN_BYTES + value.len();
             if let EngineKey::Token { hash, text, .. } = EngineKey::decode(key)? {
-                let token = PagedToken { hash, text, stored: StoredToken::open(key, value)? };
-                bytes += token.bytes();
-                page.tokens.extend((token.stored.record.wall_ms >= from_ms).then_some(token));
+                let stored = StoredToken::open(key, value)?;
+                if stored.record.wall_ms >= from_ms {
+                    page.push_token(PagedToken { hash, text, stored });
+                }
                 return Ok(true);
             }
             let record = CallRecord::open(key, value)?;
             let wall_ms = record.wall_ms.min(now_ms).next_multiple_of(PERIOD_MS);
-            if !writes.is_empty() && wall_ms > page.record.wall_ms {
+            if !page.takes_writes_of(wall_ms) {
                 return Ok(false);
             }
-            bytes += record.writes.len();
             if record.wall_ms >= from_ms {
-                page.record.wall_ms = page.record.wall_ms.max(wall_ms);
-                writes.extend_from_slice(&record.writes);
+                page.wall_ms = page.wall_ms.max(wall_ms);
+                page.writes.extend_from_slice(&record.writes);
             }
             Ok(true)
         };
-        for range in [spec.ranges().tokens, range_of(spec, 0..u64::MAX)] {
-            if next.is_some() || range.end.as_ref().is_some_and(|end| end <= from) {
-                continue;
-            }
+        let range = match *from < key_of(0, 0, 0) {
+            true => spec.ranges().tokens,
+            false => range_of(spec, 0..u64::MAX),
+        };
+        if range.end.as_ref().is_none_or(|end| from < end) {
             let range = KeyRange { start: range.start.max(from.clone()), ..range };
             reader.scan(&range, Direction::Forward, &mut |key, value| {
                 if add(&key, &value)? {
@@ -104,31 +114,36 @@ impl CallPage {
                 Ok(ControlFlow::Break(()))
             })?;
         }
-        page.record.writes = writes.into();
         Ok((page, next))
     }
 
     /// The time of the page's writes. A partition expires records in the order of their entries.
     #[must_use]
     pub const fn wall_ms(&self) -> u64 {
-        self.record.wall_ms
+        self.wall_ms
     }
 
     /// About the most bytes that the page adds to an entry.
     #[must_use]
-    pub fn bytes(&self) -> usize {
-        self.record.writes.len() + self.tokens.iter().map(PagedToken::bytes).sum::<usize>()
+    pub const fn bytes(&self) -> usize {
+        self.writes.len() + self.token_bytes
     }
 
-    /// The part for a partition with these hashes. `None` if nothing concerns it.
-    #[must_use]
-    pub fn part(&self, hashes: &RangeInclusive<u64>) -> Option<Self> {
-        let part = Self {
-            gap_until_ms: self.gap_until_ms,
-            record: self.record.part(hashes).unwrap_or_default(),
-            tokens: self.tokens.iter().filter(|it| hashes.contains(&it.hash)).cloned().collect(),
-        };
-        (part != Self::default()).then_some(part)
+    /// Adds each write and token to the pages of the partition with its hash. `partitions` has
+    /// their first hashes in ascending order, from 0.
+    pub fn divide(self, partitions: &mut [(u64, Vec<Self>)]) {
+        let Self { wall_ms, writes, tokens, .. } = self;
+        for (id, answer) in (CallRecord { wall_ms, writes: writes.into() }).writes() {
+            if let Some(page) = open_page(partitions, id.hash, wall_ms) {
+                page.wall_ms = page.wall_ms.max(wall_ms);
+                put_write(&mut page.writes, id, &answer);
+            }
+        }
+        for token in tokens {
+            if let Some(page) = open_page(partitions, token.hash, 0) {
+                page.push_token(token);
+            }
+        }
     }
 
     /// The bytes that a node sends to another one.
@@ -136,8 +151,8 @@ impl CallPage {
     pub fn encode(&self) -> Bytes {
         let (mut out, mut fields) = (Vec::with_capacity(self.bytes()), Vec::new());
         out.put_u64(self.gap_until_ms);
-        out.put_u64(self.record.wall_ms);
-        cursor::put_long(&mut out, &self.record.writes);
+        out.put_u64(self.wall_ms);
+        cursor::put_long(&mut out, &self.writes);
         for PagedToken { hash, text, stored } in &self.tokens {
             fields.clear();
             stored.put(&mut fields);
@@ -152,15 +167,38 @@ impl CallPage {
     #[must_use]
     pub fn decode(bytes: Bytes) -> Option<Self> {
         let mut cursor = Cursor::new(bytes);
-        let gap_until_ms = cursor.u64()?;
-        let record = CallRecord::checked(cursor.u64()?, cursor.long()?)?;
-        let mut tokens = Vec::new();
+        let gap = Self::gap(cursor.u64()?);
+        let CallRecord { wall_ms, writes } = CallRecord::checked(cursor.u64()?, cursor.long()?)?;
+        let mut page = Self { wall_ms, writes: writes.to_vec(), ..gap };
         while !cursor.is_empty() {
-            let (hash, text) = (cursor.u64()?, cursor.long()?);
-            let stored = StoredToken::parse(cursor.long()?)?;
-            let is_valid = text.len() <= TEXT_BYTES_MAX;
-            tokens.push(is_valid.then_some(PagedToken { hash, text, stored })?);
+            let hash = cursor.u64()?;
+            let text = cursor.long().filter(|text| text.len() <= TEXT_BYTES_MAX)?;
+            page.push_token(PagedToken { hash, text, stored: StoredToken::parse(cursor.long()?)? });
         }
-        Some(Self { gap_until_ms, record, tokens })
+        Some(page)
     }
+
+    /// Whether writes of this time would not prolong the life of the others.
+    const fn takes_writes_of(&self, wall_ms: u64) -> bool {
+        self.writes.is_empty() || wall_ms <= self.wall_ms
+    }
+
+    fn push_token(&mut self, token: PagedToken) {
+        self.token_bytes += TOKEN_BYTES + token.text.len() + token.stored.read_units.len();
+        self.tokens.push(token);
+    }
+}
+
+/// The last page of the partition with a hash, or a new one if that cannot take more.
+fn open_page(
+    partitions: &mut [(u64, Vec<CallPage>)],
+    hash: u64,
+    wall_ms: u64,
+) -> Option<&mut CallPage> {
+    let after = partitions.partition_point(|(first_hash, _)| *first_hash <= hash);
+    let (_, pages) = partitions[..after].last_mut()?;
+    if pages.last().is_none_or(|it| it.bytes() >= CallPage::BYTES || !it.takes_writes_of(wall_ms)) {
+        pages.push(CallPage::default());
+    }
+    pages.last_mut()
 }

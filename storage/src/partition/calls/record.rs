@@ -8,8 +8,6 @@
 //!         4 half units of the table 8        5, 6 those of a local, a global index: length 2 · name · units 8
 //! ```
 
-use std::ops::RangeInclusive;
-
 use bytes::{BufMut, Bytes};
 use stator_model::EncodedItem;
 use stator_model::call::hash_in_call;
@@ -146,7 +144,7 @@ impl KeptAnswer {
 }
 
 /// The writes of one entry that have the id of a call.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallRecord {
     /// When the entry was proposed, in milliseconds since the Unix epoch. `u64::MAX` if the nodes
     /// did not agree on the time.
@@ -169,9 +167,9 @@ impl CallRecord {
         std::iter::from_fn(move || take_write(&mut cursor))
     }
 
-    /// The answer of a write, if the record has that write.
+    /// The latest answer of a write, if the record has that write.
     pub(super) fn answer_of(&self, id: WriteId) -> Option<KeptAnswer> {
-        KeptAnswer::parse(self.writes().find(|(other, _)| *other == id)?.1)
+        KeptAnswer::parse(self.writes().filter(|(other, _)| *other == id).last()?.1)
     }
 
     /// The record with these writes. `None` if they are malformed.
@@ -183,17 +181,17 @@ impl CallRecord {
         Some(Self { wall_ms, writes })
     }
 
-    /// The record with only the writes of these hashes. `None` if it has no such write.
-    pub(in crate::partition) fn part(&self, hashes: &RangeInclusive<u64>) -> Option<Self> {
+    /// The record with only the writes from a hash on. `None` if it has no such write.
+    pub(in crate::partition) fn upper_part(&self, first_hash: u64) -> Option<Self> {
         let mut writes = Vec::new();
-        for (id, answer) in self.writes().filter(|(id, _)| hashes.contains(&id.hash)) {
+        for (id, answer) in self.writes().filter(|(id, _)| id.hash >= first_hash) {
             put_write(&mut writes, id, &answer);
         }
         (!writes.is_empty()).then(|| Self { wall_ms: self.wall_ms, writes: writes.into() })
     }
 }
 
-fn put_write(out: &mut Vec<u8>, WriteId { call, hash, item }: WriteId, answer: &[u8]) {
+pub(super) fn put_write(out: &mut Vec<u8>, WriteId { call, hash, item }: WriteId, answer: &[u8]) {
     out.put_u32(call);
     out.put_u64(hash);
     out.put_u64(item);

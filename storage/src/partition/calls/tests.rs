@@ -79,17 +79,36 @@ impl Leader {
         }
     }
 
-    /// A new partition that has received this one's calls in pages of `bytes_max`.
-    fn successor(&self, bytes_max: usize, from_ms: u64) -> Self {
-        let (mut successor, mut next) = (Self::on_memory(), Some(Bytes::new()));
+    /// New partitions with these first hashes, which have received this one's calls. Those are read
+    /// in pages of `bytes_max`.
+    fn successors<const N: usize>(
+        &self,
+        first_hashes: [u64; N],
+        bytes_max: usize,
+        from_ms: u64,
+    ) -> [Self; N] {
         let retention = Retention { now_ms: from_ms + 600_000, from_ms, writes_max: 0 };
-        while let Some(from) = next {
-            let (reader, page) = (self.engine.as_ref(), (&from, bytes_max));
-            let (page, rest) = CallPage::read(reader, &spec(), page, retention).unwrap();
-            assert_eq!(CallPage::decode(page.encode()).as_ref(), Some(&page));
-            successor.run_alone(PartitionRequest::Calls(CallStep::Inherit(Box::new(page))));
-            next = rest;
+        let mut partitions = first_hashes.map(|hash| (hash, Vec::new()));
+        for mut next in CallPage::first_keys().map(Some) {
+            while let Some(from) = next {
+                let (reader, page) = (self.engine.as_ref(), (&from, bytes_max));
+                let (page, rest) = CallPage::read(reader, &spec(), page, retention).unwrap();
+                assert_eq!(CallPage::decode(page.encode()).as_ref(), Some(&page));
+                page.divide(&mut partitions);
+                next = rest;
+            }
         }
+        partitions.map(|(_, pages)| {
+            let mut successor = Self::on_memory();
+            for page in pages {
+                successor.run_alone(PartitionRequest::Calls(CallStep::Inherit(Box::new(page))));
+            }
+            successor
+        })
+    }
+
+    fn successor(&self, from_ms: u64) -> Self {
+        let [successor] = self.successors([0], usize::MAX, from_ms);
         successor
     }
 
@@ -115,8 +134,10 @@ fn only_a_write_that_changes_its_item_is_recorded() {
 fn of_two_first_attempts_the_later_one_is_found() {
     let mut leader = Leader::on_memory();
     (0..2).for_each(|_| drop(leader.first_attempt(1, add("a", 0, 1))));
-    let kept = leader.kept(1, &key("a", 0)).unwrap();
-    assert_eq!(kept.attributes, KeptAttributes::Whole(item("a", 0, 2)));
+    for leader in [leader.successor(0), leader] {
+        let kept = leader.kept(1, &key("a", 0)).unwrap();
+        assert_eq!(kept.attributes, KeptAttributes::Whole(item("a", 0, 2)));
+    }
 }
 
 #[test]
@@ -230,9 +251,9 @@ fn truncations_do_not_prolong_the_life_of_a_call() {
         leader.draft.wall_ms = wall_ms;
         leader.first_attempt(call, add("a", 0, 1)).unwrap();
     }
-    let last = (0..3).fold(leader, |leader, _| leader.successor(usize::MAX, 0));
+    let last = (0..3).fold(leader, |leader, _| leader.successor(0));
     let kept = |from_ms| {
-        let successor = last.successor(usize::MAX, from_ms);
+        let successor = last.successor(from_ms);
         [1, 2, 3].map(|call| successor.kept(call, &key("a", 0)).is_some())
     };
     assert_eq!([60_000, 60_001, 120_001].map(kept), [[true; 3], [false, false, true], [false; 3]]);
@@ -281,8 +302,11 @@ proptest! {
             let ticket = fenced.unwrap_or(CallTicket::first(attempt(call, 1)));
             leader.write_with(ticket, add(&name, 0, 1)).unwrap();
         }
-        let mut successor = leader.successor(bytes_max, 0);
+        let mut successors = leader.successors([0, 1 << 63], bytes_max, 0);
         for (call, name, is_retry) in calls() {
+            let half = (key(&name, 0).hash() >> 63) as usize;
+            prop_assert_eq!(successors[1 - half].kept(call, &key(&name, 0)), None);
+            let successor = &mut successors[half];
             let kept = KeptAttributes::Whole(item(&name, 0, 1));
             prop_assert_eq!(successor.kept(call, &key(&name, 0)).unwrap().attributes, kept);
             prop_assert_eq!(successor.first_attempt(call, add(&name, 0, 1)).is_err(), is_retry);

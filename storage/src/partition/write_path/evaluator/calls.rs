@@ -189,7 +189,8 @@ impl PartitionEvaluator {
     }
 
     fn inherit_calls(&mut self, page: CallPage, draft: &mut Draft) {
-        let (CallPage { gap_until_ms, record, tokens }, old) = (page, self.state.transactions);
+        let (CallPage { gap_until_ms, wall_ms, writes, tokens, .. }, old) =
+            (page, self.state.transactions);
         let call_gap =
             CallGap { until_ms: gap_until_ms.max(old.call_gap.until_ms), ..old.call_gap };
         self.push_summary(Summary { call_gap, ..old }, draft);
@@ -200,10 +201,10 @@ impl PartitionEvaluator {
                 self.add_token(key, token.stored, from_ms, draft);
             }
         }
-        if let Some(entry) = self.in_flight.back_mut().filter(|_| !record.writes.is_empty()) {
+        if let Some(entry) = self.in_flight.back_mut().filter(|_| !writes.is_empty()) {
             let earlier_ms = if entry.calls.is_empty() { Some(0) } else { entry.inherited_ms };
-            entry.inherited_ms = earlier_ms.map(|ms| ms.max(record.wall_ms));
-            entry.calls.extend_from_slice(&record.writes);
+            entry.inherited_ms = earlier_ms.map(|ms| ms.max(wall_ms));
+            entry.calls.extend_from_slice(&writes);
             draft.pending_bytes = RECORD_BYTES + entry.calls.len();
         }
     }
@@ -247,7 +248,7 @@ impl PartitionEvaluator {
                 return Ok(ControlFlow::Break(()));
             }
             bytes += RECORD_BYTES + value.len();
-            let copy = CallRecord::open(&key, &value)?.part(&(at..=u64::MAX));
+            let copy = CallRecord::open(&key, &value)?.upper_part(at);
             copies.extend(copy.map(|copy| (calls::index_in(&key), copy)));
             Ok(ControlFlow::Continue(()))
         })?;
