@@ -70,10 +70,10 @@ pub struct RetryPolicy {
     pub pause_base: Duration,
     /// The longest pause between two attempts, unless the database asks for a longer one.
     pub pause_max: Duration,
-    /// How long one attempt of a read may take before another node is tried. Attempts of writes
-    /// have no such limit: they are abandoned only if their node stops answering. Nor have
-    /// `describe_continuous_backups`, `list_stored_tables` and `verify_backup`, which can wait for
-    /// the backup store.
+    /// How long one attempt of a read may take before another node is tried. It doubles after
+    /// each attempt that has used it up. Attempts of writes have no such limit: they are abandoned
+    /// only if their node stops answering. Nor have `describe_continuous_backups`,
+    /// `list_stored_tables` and `verify_backup`, which can wait for the backup store.
     pub read_attempt_timeout: Duration,
     /// Whether to retry writes that may have been applied, although the node does not remember
     /// them. They may then be applied twice. Transactions are retried in any case, and are applied

@@ -43,6 +43,8 @@ pub(crate) struct Attempts {
     /// The start of the current attempt.
     begun: Instant,
     deadline: Instant,
+    /// The limit of a read's attempt. It grows, so that a read succeeds even if all nodes are slow.
+    read_time: Duration,
     last_write_time: Duration,
     /// The monotonic clock stops while the machine is suspended, but a token keeps aging.
     wall_deadline_ms: Option<u64>,
@@ -65,6 +67,7 @@ impl Attempts {
     pub(crate) fn new(policy: RetryPolicy, effect: Effect, timeout: Duration) -> Self {
         let now = Instant::now();
         Self {
+            read_time: policy.read_attempt_timeout.min(TIMEOUT_MAX),
             policy,
             effect,
             number: 1,
@@ -113,7 +116,7 @@ impl Attempts {
 
     /// The end of the current attempt, if it is a read that another node could serve.
     pub(crate) fn read_deadline(&self) -> Instant {
-        self.deadline.min(self.begun + self.policy.read_attempt_timeout.min(TIMEOUT_MAX))
+        self.deadline.min(self.begun + self.read_time)
     }
 
     pub(crate) fn time_left(&self) -> Duration {
@@ -129,6 +132,10 @@ impl Attempts {
         // An earlier request with this token is running, and may still commit.
         if error.kind() == ErrorKind::TransactionInProgress {
             error = error.with_applied(Applied::Unknown);
+        }
+        // A node gives up shortly before the limit.
+        if self.begun.elapsed() >= self.read_time / 4 * 3 {
+            self.read_time = (self.read_time * 2).min(TIMEOUT_MAX);
         }
         let mut policy = self.policy.clone();
         if self.effect == Effect::Write && error.applied() == Applied::Unknown {

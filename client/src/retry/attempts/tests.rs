@@ -81,3 +81,15 @@ async fn a_refused_write_is_not_sent_again_just_before_its_deadline() {
         assert_eq!(attempts.retry(refusal, 0.5).await.is_ok(), is_sent);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_read_gets_more_time_only_after_an_attempt_that_has_used_it_up() {
+    let (mut attempts, mut limits) =
+        (Attempts::new(RetryPolicy::default(), Effect::Read, LONG), Vec::new());
+    for seconds in [0, 2, 1, 4] {
+        sleep(Duration::from_secs(seconds)).await;
+        attempts.retry(error(ErrorKind::DeadlineExceeded), 0.0).await.expect("repeated");
+        limits.push((attempts.read_deadline() - Instant::now()).as_secs());
+    }
+    assert_eq!(limits, [2, 4, 4, 8]);
+}
