@@ -369,8 +369,9 @@ fn an_older_directory_is_upgraded_on_a_full_disk() {
 #[test]
 fn a_node_starts_and_serves_reads_without_one_free_byte() {
     let Some(mut node) = Node::start(128, |_| {}) else { return };
-    // Their first entries need more than the rest of the journal's last page.
-    let many = ["table", "create", "many", "--key", "id:S", "--partitions", "100", "--wait"];
+    // Their first entries need more than the rest of the journal's last page, and the pages of the
+    // old files that the engine deletes as it opens.
+    let many = ["table", "create", "many", "--key", "id:S", "--partitions", "250", "--wait"];
     node.database.run(&many).ok();
     node.put("early").ok();
     let format =
@@ -387,7 +388,9 @@ fn a_node_starts_and_serves_reads_without_one_free_byte() {
         // In the log, this write would keep the next start from reading the catalog.
         let refused = node.database.run(&["table", "ttl", "music", "--by", "ends"]);
         assert!(refused.err.contains("disk is nearly full"), "{refused:?}");
-        assert!(metric(&node.process, "stator_engine_failures_total") > 0);
+        // The engine fails only once those partitions have applied their first entries.
+        assert!(eventually(|| metric(&node.process, "stator_engine_failures_total") > 0));
+        node.assert_reads("early");
     }
     node.disk.free_space();
     assert!(eventually(|| node.put("after").code == Some(0)));
