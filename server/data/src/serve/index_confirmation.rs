@@ -19,7 +19,7 @@ use stator_proto::operation::Effect;
 use stator_proto::peer::v1::{ConfirmIndexRequest, ConfirmIndexResponse, Operation};
 use stator_replicas::feeds::FeedProgress;
 use stator_replicas::reads::Freshness;
-use stator_replicas::runtime::Executor;
+use stator_replicas::runtime::{Executor, until};
 use stator_replicas::{Replica, Resources};
 use stator_server_base::clock::Clock;
 use stator_server_base::errors::unavailable;
@@ -27,7 +27,7 @@ use stator_server_base::metrics::Metrics;
 use stator_storage::engine::Engine;
 use stator_storage::partition::read::ReadError;
 use stator_storage::partition::{AppliedRecord, Settings, TableIndex};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::contexts::Contexts;
 use super::index_rounds::IndexRounds;
@@ -169,9 +169,9 @@ impl IndexConfirmations {
         let Some(source) = self.source.upgrade() else { return Attempt::NotHere(None) };
         let (first_hash, last_hash) = (replica.spec.hash_start, replica.spec.hash_end);
         let confirmed = ConfirmIndexResponse { first_hash, last_hash };
-        let mut first_applied = None;
+        let read_target = || source.read_feed_target(replica, request, cx);
+        let (mut read, mut first_applied) = (read_target().await, None);
         loop {
-            let read = source.read_feed_target(replica, request, cx).await;
             let (index, applied) = match read {
                 Attempt::Done(Ok(read)) => read,
                 failed => return failed.and_then(|_| Attempt::NotHere(None)),
@@ -179,12 +179,17 @@ impl IndexConfirmations {
             // Later writes must not prolong the wait.
             let applied = *first_applied.get_or_insert(applied);
             let left = cx.left(self.clock.monotonic_ns());
-            let delivered = self.feeds.wait_for_delivery(replica, &index, applied);
-            if timeout(CHECK_INTERVAL.min(left), delivered).await.is_ok() {
-                return Attempt::Done(Ok(confirmed));
-            }
-            if left <= CHECK_INTERVAL {
-                return Attempt::Done(Err(unavailable("the index lags")));
+            // The check can take a round trip, which must not delay the answer.
+            let check = async {
+                sleep(CHECK_INTERVAL.min(left)).await;
+                if left <= CHECK_INTERVAL {
+                    return Attempt::Done(Err(unavailable("the index lags")));
+                }
+                read_target().await
+            };
+            match until(self.feeds.wait_for_delivery(replica, &index, applied), check).await {
+                Some(again) => read = again,
+                None => return Attempt::Done(Ok(confirmed)),
             }
         }
     }
