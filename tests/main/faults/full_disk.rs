@@ -388,8 +388,7 @@ fn a_node_starts_and_serves_reads_without_one_free_byte() {
         // In the log, this write would keep the next start from reading the catalog.
         let refused = node.database.run(&["table", "ttl", "music", "--by", "ends"]);
         assert!(refused.err.contains("disk is nearly full"), "{refused:?}");
-        // The engine fails only once those partitions have applied their first entries.
-        assert!(eventually(|| metric(&node.process, "stator_engine_failures_total") > 0));
+        assert!(metric(&node.process, "stator_engine_failures_total") > 0);
         node.assert_reads("early");
     }
     node.disk.free_space();
