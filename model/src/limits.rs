@@ -69,8 +69,6 @@ pub const CALL_ID_BYTES_MAX: usize = 128;
 pub const KEPT_ANSWER_BYTES_MAX: usize = 1024;
 /// The maximum number of recent writes whose calls a partition remembers.
 pub const REMEMBERED_WRITES_MAX: usize = 50_000_000;
-/// The maximum size of the recent calls and tokens that concurrent truncations keep, in bytes.
-pub const TRUNCATED_CALL_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of table names in a page of ListTables.
 pub const LIST_TABLES_MAX: usize = 100;
 /// The maximum length of an encoded item, in bytes. If a stream records both the old and the new

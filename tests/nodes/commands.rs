@@ -61,6 +61,7 @@ fn tests() -> Vec<Trial> {
         test("zones", || zones::run_seeds(zones::SEEDS)),
         test("retries::seeds", || retries::run_seeds(retries::SEEDS)),
         test("retries::expiry", retries::check_expiry),
+        test("retries::truncation", retries::truncation::run),
         test("distant_snapshot", distant_snapshot::run),
         // It also checks the scenario without its planted bug, so it is not ignored.
         test("mutations::unrecorded_split", unrecorded_split::run),

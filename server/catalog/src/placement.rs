@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use stator_consensus::{GroupId, Member, NodeId, ReplicaId};
+use stator_consensus::NodeId;
 use stator_storage::mutation::{Mutation, planted};
 
 use crate::records::{PartitionRecord, TableRecord};
@@ -74,20 +74,12 @@ pub fn place_by(
     mut candidates: Vec<Candidate>,
 ) -> Vec<PartitionRecord> {
     candidates.retain(|candidate| rule.admits(candidate.node));
-    let count = u128::from(partitions.max(1));
-    let first_of = |index: u128| ((1u128 << 64) * index).div_ceil(count);
-    let mut placed = Vec::new();
-    for index in 0..count {
-        let members = choose(rule, factor, &mut candidates);
-        let group = GroupId(u64::from(table_id) << 32 | u64::try_from(index).unwrap_or(u64::MAX));
-        let hashes = [first_of(index), first_of(index + 1) - 1]
-            .map(|it| u64::try_from(it).unwrap_or(u64::MAX));
-        placed.push(PartitionRecord::founded(group, hashes.into(), members));
-    }
-    placed
+    let nodes = (0..partitions.max(1)).map(|_| choose(rule, factor, &mut candidates));
+    PartitionRecord::of_new_table(table_id, nodes.collect())
 }
 
-fn choose(rule: &Rule<'_>, factor: usize, candidates: &mut [Candidate]) -> Vec<Member> {
+/// Returns the nodes of one partition, ordered by rank.
+fn choose(rule: &Rule<'_>, factor: usize, candidates: &mut [Candidate]) -> Vec<NodeId> {
     candidates.sort_by_key(|candidate| (!candidate.answers, candidate.replicas, candidate.node));
     if let Some(at) = candidates.iter().position(|it| it.answers && rule.prefers(it.node)) {
         candidates[..=at].rotate_right(1);
@@ -126,13 +118,8 @@ fn choose(rule: &Rule<'_>, factor: usize, candidates: &mut [Candidate]) -> Vec<M
     if let Some(first) = chosen.first() {
         candidates[*first].first_ranked += 1;
     }
-    (1..)
-        .zip(chosen)
-        .map(|(replica, index)| {
-            candidates[index].replicas += 1;
-            Member { replica: ReplicaId(replica), node: candidates[index].node }
-        })
-        .collect()
+    chosen.iter().for_each(|index| candidates[*index].replicas += 1);
+    chosen.into_iter().map(|index| candidates[index].node).collect()
 }
 
 /// Returns two counts per node: all its replicas, and its first-ranked replicas (the likely

@@ -6,9 +6,9 @@
 //! - An `ACTIVE` table with new settings: all partitions apply them.
 //! - A `DELETING` table: its partitions are closed, its record says so, and then its replicas are
 //!   removed. When no partition has a quorum left, the table's record is deleted, which frees its
-//!   name. If replicas are left, it is recorded as dropped first. A truncated table gets a
-//!   `CREATING` successor. If its streams outlive it, its replicas pass to a
-//!   [remnant](crate::remnants) instead.
+//!   name. If replicas are left, it is recorded as dropped first. If its streams outlive it, its
+//!   replicas pass to a [remnant](crate::remnants) instead. A truncated table first passes its
+//!   recent calls to a successor, which in the end gets its name as a `CREATING` table.
 //! - A dropped table: its replicas are removed from nodes that could not be reached before. Then
 //!   its record is deleted, too.
 //!
@@ -26,7 +26,7 @@ use stator_storage::mutation::{Mutation, planted};
 
 pub use self::records::{Records, store_state};
 use crate::nodes::NodeState;
-use crate::records::{PartitionRecord, TableRecord};
+use crate::records::{PartitionRecord, Successor, TableRecord};
 
 /// Maximum number of replicas in one create or remove request. The replicas of a request share one
 /// flush of the node's engine.
@@ -67,14 +67,17 @@ pub trait Cluster {
     async fn close(&self, _table: &TableRecord) -> bool {
         true
     }
-    /// Takes the next step to keep what outlives a closed table: its streams, and for a truncation
-    /// its recent calls.
-    async fn keep_history(&self, _table: &TableRecord) -> Result<StreamFate> {
+    /// Takes the next step to keep the streams of a closed table.
+    async fn keep_streams(&self, _table: &TableRecord) -> Result<StreamFate> {
         Ok(StreamFate::Dropped)
     }
-    /// Gives those calls to the successor of a truncated table. Returns whether it may serve (R96).
-    async fn inherit_calls(&self, _successor: &TableRecord) -> bool {
-        true
+    /// Whether truncations keep the recent calls of their tables. `None` while that is unknown.
+    fn keeps_calls(&self) -> Option<bool> {
+        Some(false)
+    }
+    /// Copies more calls of a closed table to its successor. Returns whether that has all (R96).
+    async fn copy_calls(&self, _table: &TableRecord, _successor: TableRecord) -> Result<bool> {
+        Ok(true)
     }
     /// Returns a new id and the partitions for the successor of a truncated table.
     #[doc(hidden)]
@@ -152,15 +155,15 @@ async fn next(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
 }
 
 async fn create(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
+    Ok(start_replicas(cluster, table).await && settle(cluster, table).await?)
+}
+
+/// Creates the replicas of a new table. Returns whether every partition serves.
+async fn start_replicas(cluster: &impl Cluster, table: &TableRecord) -> bool {
     let nodes = by_node(&table.partitions);
     let made = nodes.iter().map(|(to, partitions)| ensure(cluster, *to, table, partitions));
     join_all(made).await;
-    if !all_served(cluster, &table.partitions).await
-        || table.is_being_replaced() && !cluster.inherit_calls(table).await
-    {
-        return Ok(false);
-    }
-    settle(cluster, table).await
+    all_served(cluster, &table.partitions).await
 }
 
 /// Applies the table's settings to all partitions, and then sets the table to `ACTIVE`.
@@ -223,10 +226,13 @@ pub async fn unconfigured<'a>(
 /// Before that, a node that does not know of the deletion could send a request for a new table with
 /// this name to the old one.
 async fn delete(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
-    if !close(cluster, table).await? {
+    let table = &mut table.clone();
+    if !close(cluster, table).await?
+        || table.is_being_replaced() && !prepare_successor(cluster, table).await?
+    {
         return Ok(false);
     }
-    match cluster.keep_history(table).await? {
+    match cluster.keep_streams(table).await? {
         StreamFate::Dropped => {}
         StreamFate::Pending => return Ok(false),
         StreamFate::Kept => return release_name(cluster, table).await.map(|()| false),
@@ -249,13 +255,58 @@ async fn delete(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
     Ok(false)
 }
 
+/// Starts the successor of a closed table, and copies the table's calls to it. Returns whether the
+/// old partitions may be removed. Each step is stored, so no change of the controller loses a call
+/// (R96).
+async fn prepare_successor(cluster: &impl Cluster, table: &mut TableRecord) -> Result<bool> {
+    if table.lineage.successor.is_none() {
+        match cluster.keeps_calls() {
+            Some(true) => add_successor(cluster, table).await?,
+            keeps_calls => return Ok(keeps_calls.is_some()),
+        }
+    }
+    if let Some(successor) = table.lineage.successor.clone().filter(|it| !it.has_calls) {
+        let new = table.of_successor(&successor);
+        if !start_replicas(cluster, &new).await {
+            let removed = removed_nodes(cluster).await?;
+            if new.partitions.iter().any(|it| it.has_lost_its_quorum(|at| removed.contains(&at))) {
+                // The nodes remove the replicas of the former successor by themselves.
+                add_successor(cluster, table).await?;
+            }
+        } else if cluster.copy_calls(table, new).await? {
+            set_successor(cluster, table, Successor { has_calls: true, ..successor }).await?;
+        }
+    }
+    Ok(table.lineage.successor.as_ref().is_some_and(|it| it.has_calls))
+}
+
+async fn add_successor(cluster: &impl Cluster, table: &mut TableRecord) -> Result<()> {
+    let (id, partitions) = cluster.place_successor(table).await?;
+    set_successor(cluster, table, Successor { id, partitions, has_calls: false }).await
+}
+
+/// Sets the successor in the catalog and in `table`, unless `table` is outdated.
+async fn set_successor(
+    cluster: &impl Cluster,
+    table: &mut TableRecord,
+    successor: Successor,
+) -> Result<()> {
+    if cluster.records().set_successor(table, &successor).await? {
+        table.lineage.successor = Some(successor);
+    }
+    Ok(())
+}
+
 /// Frees the name of a table whose partitions serve no items, or gives it to its successor.
 async fn release_name(cluster: &impl Cluster, table: &TableRecord) -> Result<()> {
     if !table.is_being_replaced() {
         return cluster.records().free_name(table).await;
     }
-    let (id, partitions) = cluster.place_successor(table).await?;
-    cluster.records().store_successor(table, id, &partitions).await.map(drop)
+    let (id, partitions) = match table.lineage.successor.clone() {
+        Some(Successor { id, partitions, .. }) => (id, partitions),
+        None => cluster.place_successor(table).await?,
+    };
+    cluster.records().replace_table(table, id, &partitions).await.map(drop)
 }
 
 /// Returns whether the replicas of a table may be removed. That decision is stored first, because
@@ -308,10 +359,15 @@ async fn remove_replicas(
         removed.filter_map(|(at, is_done)| is_done.then_some(*at)).collect();
     let is_confirmed = gone.len() == nodes.len();
     if !is_confirmed {
-        let nodes = cluster.records().all_nodes().await?;
-        gone.extend(nodes.iter().filter(|it| it.state == NodeState::Removed).map(|it| it.id));
+        gone.extend(removed_nodes(cluster).await?);
     }
     Ok(Removal { gone, is_confirmed })
+}
+
+/// The nodes that have been removed from the cluster.
+pub async fn removed_nodes(cluster: &impl Cluster) -> Result<BTreeSet<NodeId>> {
+    let nodes = cluster.records().all_nodes().await?;
+    Ok(nodes.iter().filter(|it| it.state == NodeState::Removed).map(|it| it.id).collect())
 }
 
 /// Removes a node's replicas of these partitions. Returns whether it has none left.

@@ -29,7 +29,7 @@ mod split_state;
 
 use std::collections::BTreeMap;
 
-use stator_consensus::{Configuration, GroupId, Member, NodeId};
+use stator_consensus::{Configuration, GroupId, Member, NodeId, ReplicaId};
 use stator_model::schema::{
     IndexStatus, KeyAttribute, KeySchema, KeyType, ReplicaStatus, TableDescription, TableStatus,
 };
@@ -39,7 +39,7 @@ use stator_model::{AttributeValue, Error, Item, Result};
 use stator_storage::item::Region;
 use stator_storage::partition::{self, PartitionSpec};
 
-pub use self::lineage::{Lineage, Parent, SplitRecord, Truncation};
+pub use self::lineage::{Lineage, Parent, SplitRecord, Successor, Truncation};
 pub use self::split_state::{Reservation, SplitReason, SplitState};
 pub use crate::fields::{Fields, malformed, number, record_key};
 use crate::fields::{schema_from_fields, schema_to_value};
@@ -121,6 +121,20 @@ impl PartitionRecord {
             version: 0,
             shrinks_to: None,
         }
+    }
+
+    /// Divides the hashes evenly among partitions with these nodes, which are ordered by rank.
+    pub(crate) fn of_new_table(table_id: u32, nodes: Vec<Vec<NodeId>>) -> Vec<Self> {
+        let count = nodes.len() as u128;
+        let first_of = |index: u32| ((1u128 << 64) * u128::from(index)).div_ceil(count);
+        let founded = |(index, nodes): (u32, Vec<NodeId>)| {
+            let group = GroupId(u64::from(table_id) << 32 | u64::from(index));
+            let hashes = [first_of(index), first_of(index + 1) - 1]
+                .map(|it| u64::try_from(it).unwrap_or(u64::MAX));
+            let member = |(replica, node)| Member { replica: ReplicaId(replica), node };
+            Self::founded(group, hashes.into(), (1..).zip(nodes).map(member).collect())
+        };
+        (0..).zip(nodes).map(founded).collect()
     }
 
     /// The voters and the learners.
@@ -214,6 +228,8 @@ impl TableRecord {
         let splits = Some(&self.lineage.state).filter(|state| state.revision > 0);
         item.extend(splits.map(|state| ("splits".to_owned(), state.to_value())));
         item.extend(self.lineage.truncation.map(|it| ("truncation".to_owned(), it.to_value())));
+        let successor = self.lineage.successor.as_ref();
+        item.extend(successor.map(|it| ("successor".to_owned(), it.to_value())));
         item
     }
 
@@ -231,6 +247,8 @@ impl TableRecord {
         let splits = splits.map(|map| SplitState::from_fields(&Fields(map))).transpose()?;
         let truncation = fields.optional("truncation", Fields::map)?;
         let truncation = truncation.map(|it| Truncation::from_fields(&Fields(it))).transpose()?;
+        let successor = fields.optional("successor", Fields::map)?;
+        let successor = successor.map(|it| Successor::from_fields(&Fields(it))).transpose()?;
         let stored_schema = schema_from_fields(&Fields(fields.map("key_schema")?))?;
         let (key_schema, vectors) =
             decode_schema(stored_schema).ok_or_else(|| malformed("key_schema"))?;
@@ -251,7 +269,12 @@ impl TableRecord {
             options: options.transpose().map_err(|_| malformed("options"))?.unwrap_or_default(),
             copies: fields.optional("copies", Fields::copies)?,
             partitions: partitions_from(&fields)?,
-            lineage: Lineage { state: splits.unwrap_or_default(), parents: Vec::new(), truncation },
+            lineage: Lineage {
+                state: splits.unwrap_or_default(),
+                parents: Vec::new(),
+                truncation,
+                successor,
+            },
         })
     }
 

@@ -35,7 +35,8 @@ impl TableRecord {
         };
         let mut lineage = self.lineage.clone();
         lineage.state.reservations.clear();
-        (lineage.truncation, lineage.state.wanted_partitions) = (None, None);
+        (lineage.truncation, lineage.successor) = (None, None);
+        lineage.state.wanted_partitions = None;
         Self {
             name: name_of(&self.name, self.id.into()),
             status: TableStatus::Active,

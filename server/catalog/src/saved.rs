@@ -118,7 +118,7 @@ pub fn definition(table: &TableRecord) -> TableRecord {
         settings,
         options,
         copies,
-        lineage: Lineage { state, parents: _, truncation: _ },
+        lineage: Lineage { state, parents: _, truncation: _, successor: _ },
         // These belong to the running table, like its parents and its truncation.
         status: _,
         partitions: _,

@@ -1,8 +1,8 @@
 //! Empties a table by replacing it with a *successor*: the same definition under a new id.
 //!
-//! One write marks the table as `DELETING` and as truncated. The controller deletes it like any
-//! other table, but then stores the successor instead of freeing the name. Decision 26 explains why
-//! this is safe.
+//! One write marks the table as `DELETING` and as truncated. The controller copies its recent calls
+//! to the successor, and deletes it like any other table. Then the successor gets the name. Decision
+//! 26 explains why this is safe.
 
 use stator_model::api::UpdateItem;
 use stator_model::error::ErrorCode;
@@ -13,7 +13,9 @@ use crate::client::{CatalogClient, CatalogTransport};
 use crate::fields::number;
 use crate::indexes::IndexRecord;
 use crate::options::index_splits;
-use crate::records::{Lineage, PartitionRecord, TableRecord, Truncation, partitions_to_value};
+use crate::records::{
+    Lineage, PartitionRecord, Successor, TableRecord, Truncation, partitions_to_value,
+};
 use crate::requests::{self, held, set};
 use crate::settings::SettingsRecord;
 
@@ -62,6 +64,26 @@ pub async fn begin(
     held(catalog.0.update(request).await)
 }
 
+/// Stores a successor in the record of `table`, unless that is outdated.
+pub(crate) fn set_successor(table: &TableRecord, successor: &Successor) -> UpdateItem {
+    let mut request = change(table, table);
+    set(&mut request, "successor", successor.to_value());
+    request
+}
+
+/// Like [`requests::change`], but it also fails if the stored successor differs.
+fn change(from: &TableRecord, to: &TableRecord) -> UpdateItem {
+    let mut request = requests::change(from, to);
+    let condition = request.condition_expression.get_or_insert_default();
+    if let Some(successor) = &from.lineage.successor {
+        condition.push_str(" AND successor = :old_successor");
+        request.expression_attribute_values.insert(":old_successor".into(), successor.to_value());
+    } else {
+        condition.push_str(" AND attribute_not_exists(successor)");
+    }
+    request
+}
+
 /// Replaces `table` by its successor, unless it is outdated. The other attributes of the record
 /// stay: the key schema, the protection, the options and the copies.
 pub(crate) fn replace(
@@ -74,13 +96,13 @@ pub(crate) fn replace(
     if let Some(max) = table.truncation_partitions() {
         index_splits::limit(&mut successor, max);
     }
-    let mut request = requests::change(table, &successor);
+    let mut request = change(table, &successor);
     let mut splits = Lineage::of_new_table().state;
     splits.is_manual = table.lineage.state.is_manual;
     set(&mut request, "table_id", number(id.into()));
     set(&mut request, "partitions", partitions_to_value(partitions));
     set(&mut request, "splits", splits.to_value());
-    request.update_expression.get_or_insert_default().push_str(" REMOVE layout");
+    request.update_expression.get_or_insert_default().push_str(" REMOVE layout, successor");
     Ok(request)
 }
 

@@ -74,7 +74,9 @@ impl Calls {
             (Call::Run(run), Some(attempt)) => {
                 self.run_transaction(replica, &run, attempt, deadline_ns).await.map(Reply::Verdict)
             }
-            (Call::ReadCalls(from), _) => Box::pin(self.read_page(replica, from)).await,
+            (Call::ReadCalls(from), _) => {
+                Box::pin(self.read_page(replica, from, deadline_ns)).await
+            }
             (Call::InheritCalls(page), _) => {
                 let request = PartitionRequest::Calls(CallStep::Inherit(page));
                 Box::pin(self.transactions.submit(replica, request, deadline_ns)).await?;
@@ -143,30 +145,40 @@ impl Calls {
         runtime.timeout(left, found).await.ok_or_else(late)?
     }
 
-    /// Runs `read` on a thread that may block, with an index of all applied entries. These include
-    /// `index`.
+    /// Like [`Calls::read_data`], with an index of all applied entries. These include `index`.
     async fn with_index<T, R>(&self, replica: &Replica, index: u64, read: R) -> Result<T, Failure>
     where
         T: Send + 'static,
         R: FnOnce(&mut CallIndex, &dyn Reader, &PartitionSpec) -> stator_storage::Result<T>,
         R: Send + 'static,
     {
-        let not_here = || Failure::NotHere(replica.view.leader());
-        let ticket = replica.data.note();
-        let ticket = ticket.filter(|_| replica.view.serves() && !replica.data.is_released());
-        let ticket = ticket.ok_or_else(not_here)?;
         let mut indexed = replica.calls.0.clone().lock_owned().await;
         let applied = replica.view.applied().max(index);
-        let (engine, spec) = (self.engine.clone(), replica.spec.clone());
-        let result = self.transactions.runtime.run_blocking(move || {
+        self.read_data(replica, move |reader, spec, ticket| {
             let (calls, described) = &mut *indexed;
             if described.replace(ticket) != Some(ticket) {
                 *calls = CallIndex::default();
             }
-            calls.catch_up(engine.as_ref(), &spec, applied)?;
-            read(calls, engine.as_ref(), &spec)
-        });
-        match result.await {
+            calls.catch_up(reader, spec, applied)?;
+            read(calls, reader, spec)
+        })
+        .await
+    }
+
+    /// Runs `read` on a thread that may block. It fails if the replica's data is replaced meanwhile.
+    async fn read_data<T, R>(&self, replica: &Replica, read: R) -> Result<T, Failure>
+    where
+        T: Send + 'static,
+        R: FnOnce(&dyn Reader, &PartitionSpec, GenerationTicket) -> stator_storage::Result<T>,
+        R: Send + 'static,
+    {
+        let not_here = || Failure::NotHere(replica.view.leader());
+        let ticket = replica.data.note();
+        let ticket = ticket.filter(|_| replica.view.serves() && !replica.data.is_released());
+        let ticket = ticket.ok_or_else(not_here)?;
+        let (engine, spec) = (self.engine.clone(), replica.spec.clone());
+        let read = move || read(engine.as_ref(), &spec, ticket);
+        match self.transactions.runtime.run_blocking(read).await {
             Ok(result) if replica.data.holds(ticket) => {
                 result.map_err(|error| Error::internal(error.to_string()).into())
             }

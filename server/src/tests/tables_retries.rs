@@ -2,17 +2,19 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde_json::{Value, json};
-use stator_catalog::records::{Truncation, record_key};
+use stator_catalog::nodes::{NodeRecord, NodeState};
+use stator_catalog::records::{Truncation, number, record_key};
+use stator_consensus::NodeId;
 use stator_model::api::{
     CreateBackup, DeleteBackup, DeleteTable, PutItem, RestoreTableFromBackup, TruncateTable,
 };
 use stator_model::call::CallAttempt;
 use stator_model::key::Key;
-use stator_model::limits::TRUNCATED_CALL_BYTES_MAX;
 use stator_model::schema::TableStatus;
 use stator_model::{Answer, EncodedItem, ErrorKind, Item, Request, Result};
-use stator_replicas::transactions::Call;
+use stator_replicas::transactions::{Call, Reply};
 use stator_server_data::context::CallContext;
 use stator_storage::partition::calls::CallPage;
 use stator_test_support::http;
@@ -206,45 +208,65 @@ async fn a_backup_is_created_restored_and_deleted_once() {
 }
 
 #[tokio::test]
-async fn a_retry_fails_if_a_truncation_has_not_kept_all_calls() {
+async fn a_truncation_copies_all_pages_of_tokens() {
     let node = empty_node().await;
     attempt(&node, (1, 1), &new_table("songs").into()).await.expect("created");
     settled_id(&node, "songs").await.expect("it exists");
-    let table = node.inner.service.records.table("songs", &context(&node)).await.expect("read");
-    // These tokens have 64 KiB each, and do not expire.
-    let token = |n: u32| {
+    let (service, cx) = (&node.inner.service, context(&node));
+    let table = service.records.table("songs", &cx).await.expect("read");
+    let mut sent = 0;
+    for number in 0..40u32 {
+        // The token has 64 KiB, and does not expire.
         let fields = [[0; 16].as_slice(), &[0x7f; 8], &[0; 64 << 10]].concat();
-        let length = (fields.len() as u32).to_be_bytes();
-        [[0; 8].as_slice(), &4u32.to_be_bytes(), &n.to_be_bytes(), &length, &fields].concat()
-    };
-    for first in (0..=(TRUNCATED_CALL_BYTES_MAX >> 16) as u32).step_by(8) {
-        let page = [vec![0; 20], (first..first + 8).flat_map(token).collect()].concat();
-        let call = Call::InheritCalls(Box::new(CallPage::decode(page.into()).expect("a page")));
-        node.inner.service.call_partition(&table, 0, call, &context(&node)).await.expect("stored");
+        let [text, length] = [number, fields.len() as u32].map(u32::to_be_bytes);
+        let page = [[0; 28].as_slice(), &4u32.to_be_bytes(), &text, &length, &fields].concat();
+        let page = CallPage::decode(page.into()).expect("a page");
+        sent += page.bytes();
+        let call = Call::InheritCalls(Box::new(page));
+        service.call_partition(&table, 0, call, &cx).await.expect("stored");
     }
     attempt(&node, (2, 1), &TruncateTable::new("songs").into()).await.expect("truncated");
     settled_id(&node, "songs").await.expect("it exists");
-    expect_gap(&node, "songs").await;
+
+    node.inner.catalog.tables.remove("songs");
+    let table = service.records.table("songs", &cx).await.expect("read");
+    let (mut kept, mut next) = (0, Some(Bytes::new()));
+    while let Some(from) = next {
+        let read = service.call_partition(&table, 0, Call::ReadCalls(from), &cx).await;
+        let Ok(Reply::Calls(page, rest)) = read else { panic!("{read:?}") };
+        assert_eq!(page.gap_until_ms, 0);
+        (kept, next) = (kept + page.bytes(), rest);
+    }
+    assert_eq!(kept, sent);
     node.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_retry_fails_if_another_controller_has_begun_the_truncation() {
+async fn a_truncation_reports_the_calls_of_a_lost_partition() {
     let node = empty_node().await;
     attempt(&node, (1, 1), &new_table("songs").into()).await.expect("created");
     settled_id(&node, "songs").await.expect("it exists");
     let (records, cx) = (&node.inner.service.records, context(&node));
+    let (client, id) = (records.client(&cx), NodeId(9));
+    let lost = NodeRecord { id, ..client.nodes().await.expect("listed").remove(0) };
+    client.set_node_state(id, NodeState::Removed).await.expect("removed");
+    client.put(&lost.to_item()).await.expect("written");
+
     let mut table = records.table("songs", &cx).await.expect("read").record.clone();
+    (table.name, table.status) = ("lost".to_owned(), TableStatus::Deleting);
+    table.id = records.new_table_id(&cx).await.expect("an id");
     table.lineage.truncation =
         Some(Truncation { table_id: table.id, time_ms: 0, partitions: None });
-    (table.name, table.status) = ("successor".to_owned(), TableStatus::Creating);
-    table.id = records.new_table_id(&cx).await.expect("an id");
     for (number, partition) in (0..).zip(&mut table.partitions) {
-        partition.group.0 = u64::from(table.id) << 32 | number;
+        (partition.group.0, partition.members[0].node) = (u64::from(table.id) << 32 | number, id);
     }
-    assert!(records.client(&cx).create(&table.to_item()).await.expect("written"));
-    settled_id(&node, "successor").await.expect("it exists");
-    expect_gap(&node, "successor").await;
+    let mut item = table.to_item();
+    item.insert("closed_id".to_owned(), number(table.id.into()));
+    client.put(&item).await.expect("written");
+    settled_id(&node, "lost").await.expect("it exists");
+    expect_gap(&node, "lost").await;
+    let failures = client.failures(10).await.expect("listed");
+    assert!(failures[0].text.contains("truncation of lost has lost recent calls"), "{failures:?}");
     node.shutdown().await;
 }
 

@@ -8,10 +8,12 @@
 //! - A strong get misses no answered write.
 //!
 //! [`call`] sends the attempts, and [`bugs`] has the runs that find planted bugs.
+//! [`truncation`] crashes the nodes during truncations.
 
 pub(crate) mod bugs;
 mod call;
 mod callers;
+pub(crate) mod truncation;
 
 use std::ops::Range;
 use std::time::Duration;

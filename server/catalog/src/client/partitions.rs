@@ -32,6 +32,7 @@ impl<T: CatalogTransport> CatalogClient<T> {
     }
 
     /// Reads those of the tables with these ids that exist. Their likely names save a listing.
+    /// The successor of a truncated table exists before it has the name.
     pub async fn tables_by_id(
         &self,
         ids: &BTreeMap<u32, Option<String>>,
@@ -39,15 +40,16 @@ impl<T: CatalogTransport> CatalogClient<T> {
         let mut found = Vec::new();
         for (id, name) in ids {
             let Some(name) = name else { break };
-            found.extend(self.table(name).await?.filter(|table| table.id == *id));
+            found.extend(self.table(name).await?.and_then(|table| table.with_id(*id)));
         }
         if found.len() < ids.len() {
             found.clear();
             for kind in ["table", "index"] {
                 for item in self.list(kind, None, None).await? {
-                    let TableRecord { id, name, .. } = TableRecord::from_item(&item)?;
-                    if ids.contains_key(&id) {
-                        found.extend(self.table(&name).await?.filter(|table| table.id == id));
+                    let TableRecord { id, name, lineage, .. } = TableRecord::from_item(&item)?;
+                    let own = std::iter::once(id).chain(lineage.successor.map(|it| it.id));
+                    for id in own.filter(|id| ids.contains_key(id)) {
+                        found.extend(self.table(&name).await?.and_then(|table| table.with_id(id)));
                     }
                 }
             }

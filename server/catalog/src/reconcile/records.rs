@@ -9,7 +9,7 @@ use crate::indexes::kind_of;
 use crate::nodes::{NodeRecord, Replication};
 use crate::partitions::StoredPartition;
 use crate::records::{
-    PartitionRecord, SplitState, TableRecord, dropped_from_item, dropped_to_item,
+    PartitionRecord, SplitState, Successor, TableRecord, dropped_from_item, dropped_to_item,
 };
 use crate::requests::{self, held};
 use crate::truncation;
@@ -80,9 +80,19 @@ pub trait Records {
     fn set_closed(&self, _table: &TableRecord) -> impl Future<Output = Result<bool>> + Send {
         async { Ok(true) }
     }
+    /// Stores the successor of a truncated table in the table's record. Returns false if `table` is
+    /// outdated.
+    #[doc(hidden)]
+    fn set_successor(
+        &self,
+        _table: &TableRecord,
+        _successor: &Successor,
+    ) -> impl Future<Output = Result<bool>> + Send {
+        async { Ok(false) }
+    }
     /// Replaces a truncated table by an empty one. Returns false if `table` is outdated.
     #[doc(hidden)]
-    fn store_successor(
+    fn replace_table(
         &self,
         _table: &TableRecord,
         _id: u32,
@@ -167,7 +177,11 @@ impl<T: CatalogTransport> Records for CatalogClient<T> {
         held(self.0.update(requests::set_closed(table)).await)
     }
 
-    async fn store_successor(
+    async fn set_successor(&self, table: &TableRecord, successor: &Successor) -> Result<bool> {
+        held(self.0.update(truncation::set_successor(table, successor)).await)
+    }
+
+    async fn replace_table(
         &self,
         table: &TableRecord,
         id: u32,

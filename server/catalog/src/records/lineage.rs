@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use stator_consensus::{GroupId, Member};
+use stator_consensus::{GroupId, Member, NodeId};
 use stator_model::schema::{IndexStatus, TableStatus};
 use stator_model::{AttributeValue, Result};
 
 use super::{PartitionRecord, SplitReason, SplitState, TableRecord};
-use crate::fields::{Fields, malformed, number};
+use crate::fields::{Fields, malformed, number, numbers};
 use crate::indexes::IndexRecord;
 
 /// The past and planned splits of a table, and its last truncation.
@@ -18,6 +18,8 @@ pub struct Lineage {
     /// The partitions that have split, including retired ones. Each precedes its descendants.
     pub parents: Vec<Parent>,
     pub truncation: Option<Truncation>,
+    /// Set while a truncation has both the old and the new partitions. Needs format 9.
+    pub successor: Option<Successor>,
 }
 
 /// A partition that has split.
@@ -89,8 +91,72 @@ impl Truncation {
     }
 }
 
+/// The new partitions of a truncated table. They receive its recent calls before the old ones are
+/// removed (R96).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Successor {
+    pub id: u32,
+    pub partitions: Vec<PartitionRecord>,
+    /// Whether they have all calls.
+    pub has_calls: bool,
+}
+
+impl Successor {
+    /// Stores only the nodes of each partition, because two whole lists may not fit into a record.
+    pub(crate) fn to_value(&self) -> AttributeValue {
+        let partitions = self.partitions.iter().map(|partition| {
+            let nodes = numbers(partition.members.iter().map(|member| member.node.0));
+            AttributeValue::M([("nodes".to_owned(), nodes)].into())
+        });
+        AttributeValue::M(BTreeMap::from([
+            ("table_id".to_owned(), number(self.id.into())),
+            ("partitions".to_owned(), AttributeValue::L(partitions.collect())),
+            ("has_calls".to_owned(), self.has_calls.into()),
+        ]))
+    }
+
+    pub(crate) fn from_fields(fields: &Fields<'_>) -> Result<Self> {
+        let id = fields.number("table_id")?.try_into().map_err(|_| malformed("table_id"))?;
+        let nodes = fields.list("partitions")?.iter().map(|partition| {
+            let partition = Fields(partition.as_m().ok_or_else(|| malformed("partitions"))?);
+            Ok(partition.numbers("nodes")?.into_iter().map(NodeId).collect())
+        });
+        Ok(Self {
+            id,
+            partitions: PartitionRecord::of_new_table(id, nodes.collect::<Result<_>>()?),
+            has_calls: fields.get("has_calls")?.as_bool().ok_or_else(|| malformed("has_calls"))?,
+        })
+    }
+}
+
 #[doc(hidden)]
 impl TableRecord {
+    /// Describes the partitions of this table's successor, for their creation and their routes.
+    pub fn of_successor(&self, successor: &Successor) -> Self {
+        Self {
+            id: successor.id,
+            status: TableStatus::Creating,
+            partitions: successor.partitions.clone(),
+            lineage: Lineage::of_new_table(),
+            ..self.clone()
+        }
+    }
+
+    /// Whether a truncation still needs a node's replicas, of the old or of the new partitions.
+    pub fn needs_for_truncation(&self, node: NodeId) -> bool {
+        let successor = self.lineage.successor.iter().flat_map(|it| &it.partitions);
+        let mut partitions = self.partitions.iter().chain(successor);
+        self.is_being_replaced() && partitions.any(|it| it.on(node).is_some())
+    }
+
+    /// This table if it has the id, or else its successor if that has it.
+    pub(crate) fn with_id(self, id: u32) -> Option<Self> {
+        match &self.lineage.successor {
+            Some(successor) if successor.id == id => Some(self.of_successor(successor)),
+            _ => (self.id == id).then_some(self),
+        }
+    }
+
     /// Whether a truncation removes the old partitions, or creates the new ones.
     pub fn is_being_replaced(&self) -> bool {
         let truncation = self.lineage.truncation;

@@ -2,17 +2,21 @@ use std::collections::BTreeSet;
 use std::task::{Context, Waker};
 
 use stator_consensus::{GroupId, NodeId};
+use stator_model::EncodedItem;
+use stator_model::limits::{ITEM_BYTES_MAX, TABLE_PARTITIONS_MAX};
 use stator_model::schema::{GlobalIndex, KeyType, StreamView};
 use stator_model::sync::Mutex;
 
 use super::*;
 use crate::archives::{ArchiveSetting, Recovery};
+use crate::nodes::NodeState;
 use crate::placement::{candidates, place};
 use crate::reconcile::{Cluster, Records, reconcile, store_state};
 use crate::regions::RegionsRecord;
-use crate::testing::{MemoryCatalog, Rng, pause, run};
+use crate::testing::{MemoryCatalog, Rng, node_record, pause, run};
 
 const OLD_ID: u32 = 1000;
+const LOST: NodeId = NodeId(9);
 
 #[derive(Default)]
 struct World {
@@ -21,6 +25,9 @@ struct World {
     down: u64,
     /// The nodes that have removed their replicas.
     removed: Mutex<BTreeSet<NodeId>>,
+    keeps_calls: bool,
+    /// The ids of the successors that have received the calls.
+    receivers: Mutex<BTreeSet<u32>>,
 }
 
 impl Cluster for World {
@@ -34,15 +41,28 @@ impl Cluster for World {
         Ok((id, place(id, 2, 3, candidates(&[], &[], nodes))))
     }
 
+    fn keeps_calls(&self) -> Option<bool> {
+        Some(self.keeps_calls)
+    }
+
+    async fn copy_calls(&self, _: &TableRecord, successor: TableRecord) -> Result<bool> {
+        pause().await;
+        let has_quorum = self.removed.lock().len() < 2;
+        self.receivers.lock().extend(has_quorum.then_some(successor.id));
+        Ok(has_quorum)
+    }
+
     async fn outlast_leases(&self) {}
 
     async fn ensure(
         &self,
         _: NodeId,
-        _: &TableRecord,
+        table: &TableRecord,
         _: &[&PartitionRecord],
     ) -> Result<(), String> {
-        assert!(self.removed.lock().len() >= 2, "the old table still has a quorum");
+        // A node removes the replicas of tables that it does not find.
+        let found = run(self.catalog.client().tables_by_id(&[(table.id, None)].into()));
+        assert_eq!(found[0].partitions, table.partitions);
         Ok(())
     }
 
@@ -55,8 +75,8 @@ impl Cluster for World {
         Ok(())
     }
 
-    async fn served(&self, _: NodeId, groups: &[u64]) -> Vec<GroupId> {
-        groups.iter().copied().map(GroupId).collect()
+    async fn served(&self, at: NodeId, groups: &[u64]) -> Vec<GroupId> {
+        groups.iter().copied().filter(|_| at != LOST).map(GroupId).collect()
     }
 
     async fn configure(&self, at: NodeId, _: &TableRecord, groups: &[u64]) -> Vec<GroupId> {
@@ -84,8 +104,9 @@ fn truncating(down: u64) -> World {
 
 #[test]
 fn controllers_that_overlap_and_crash_create_one_successor() {
-    for seed in 0..30 {
+    for seed in 0..60 {
         let (world, mut rng) = (truncating(seed % 2), Rng(seed));
+        let world = World { keeps_calls: seed % 4 < 2, ..world };
         let mut passes = [0, 1].map(|_| Box::pin(reconcile(&world)));
         let mut ids = BTreeSet::new();
         while world.catalog.table().is_being_replaced() {
@@ -96,6 +117,7 @@ fn controllers_that_overlap_and_crash_create_one_successor() {
             let table = world.catalog.table();
             assert_eq!(table.describe().status, TableStatus::Creating, "seed {seed}");
             ids.insert(table.id);
+            assert!(table.id == OLD_ID || world.removed.lock().len() >= 2, "seed {seed}: a quorum");
             assert!(run(world.catalog.client().last_id("table")) < 100, "seed {seed}: no progress");
         }
         for pass in passes {
@@ -103,6 +125,8 @@ fn controllers_that_overlap_and_crash_create_one_successor() {
         }
         let table = world.catalog.table();
         assert_eq!(ids, BTreeSet::from([OLD_ID, table.id]), "seed {seed}");
+        let receivers = BTreeSet::from_iter(world.keeps_calls.then_some(table.id));
+        assert_eq!((&*world.receivers.lock(), &table.lineage.successor), (&receivers, &None));
         assert_eq!((table.options.encoded(), table.copies), (Some("{}"), Some(3)));
         assert!(table.settings.hides_expired && table.settings.indexes[0].begun_ms == 51);
         assert!(table.lineage.state.is_manual && !table.lineage.state.has_records);
@@ -116,10 +140,38 @@ fn controllers_that_overlap_and_crash_create_one_successor() {
 }
 
 #[test]
+fn a_successor_on_removed_nodes_is_placed_again() {
+    let world = World { keeps_calls: true, ..truncating(0) };
+    let (client, table) = (world.catalog.client(), world.catalog.table());
+    run(client.put(&node_record(LOST.0).to_item()));
+    assert!(run(client.set_node_state(LOST, NodeState::Removed)));
+    let partitions =
+        place(99, 1, 1, candidates(&[], &[], [(LOST, String::new(), true)].into_iter()));
+    assert!(run(client.set_successor(&table, &Successor { id: 99, partitions, has_calls: false })));
+    assert!(world.catalog.table().needs_for_truncation(LOST));
+    assert!((0..4).any(|_| run(reconcile(&world))));
+    let table = world.catalog.table();
+    assert_eq!((table.status, &*world.receivers.lock()), (TableStatus::Active, &[table.id].into()));
+    assert_ne!(table.id, 99);
+}
+
+#[test]
 fn a_table_that_may_have_a_quorum_is_not_replaced() {
     let world = truncating(2);
     run(reconcile(&world));
     assert_eq!(world.catalog.table().id, OLD_ID);
+}
+
+#[test]
+fn the_record_of_the_largest_table_holds_its_successor() {
+    let world = World::default();
+    let nodes = || (1..=5).map(|node| (NodeId(node), String::new(), true));
+    let largest = |id| place(id, TABLE_PARTITIONS_MAX, 5, candidates(&[], &[], nodes()));
+    let mut table = world.catalog.create_table(OLD_ID, 1);
+    table.partitions = largest(OLD_ID);
+    table.lineage.successor = Some(Successor { id: 7, partitions: largest(7), has_calls: true });
+    assert!(EncodedItem::encode(&table.to_item()).stored_size().unwrap() < ITEM_BYTES_MAX);
+    assert_eq!(TableRecord::from_item(&table.to_item()), Ok(table));
 }
 
 #[test]

@@ -1,208 +1,171 @@
-//! Passes the recent calls of a truncated table on to its successor, so that no retry is applied
-//! again (R96).
+//! Copies the recent calls and tokens of a truncated table to its successor, so that no retry is
+//! applied again (R96).
 //!
-//! The controller reads them from the closed partitions, and holds them in memory until the successor
-//! has them. Whatever it lacks becomes a gap, in which retries fail (R94). So the pages need no
-//! record, and a lost partition delays a truncation only by [`PATIENCE`].
+//! Each page goes straight from an old partition to the new ones. A page may arrive twice, so
+//! another controller simply starts over.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use stator_catalog::records::TableRecord;
-use stator_model::limits::TRUNCATED_CALL_BYTES_MAX;
 use stator_model::sync::Mutex;
-use stator_replicas::transactions::{Call, Reply, TransactionService as _};
+use stator_model::{Error, Result};
+use stator_replicas::transactions::{Call, Reply};
 use stator_server_data::catalog::table::Table;
 use stator_server_data::serve::Service;
 use stator_storage::partition::calls::CallPage;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+use super::patience::Patience;
 use super::replicas::ReplicaJob;
+use crate::jobs::{self, CATALOG_TIMEOUT, Work};
 
-/// Calls are repeated until no partition of the table has answered for so long.
-const PATIENCE: Duration = Duration::from_secs(5);
-const CALL_TIMEOUT: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_millis(50);
-const PARTITIONS_AT_ONCE: usize = 16;
+/// How long a step copies, while the changes of other tables wait.
+const STEP_TIME: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+const PARTITIONS_AT_ONCE: usize = 32;
 
-/// The calls of the truncations in progress.
-pub struct TruncatedCalls {
-    /// By the id of the old table.
-    tables: Mutex<BTreeMap<u32, Transfer>>,
-    memory: Arc<Semaphore>,
-}
-
-/// The calls of one table.
+/// The truncations in progress, by the id of their successor and their number of old partitions.
+/// So a copy starts over if a split is recorded late.
 #[derive(Default)]
-struct Transfer {
-    /// The pages of the old partitions.
-    read: Vec<CallPage>,
-    /// The hashes whose calls may be missing, and until which wall time.
-    gaps: Vec<(RangeInclusive<u64>, u64)>,
-    /// For each new partition, its first hash and the pages that it lacks, oldest first.
-    unwritten: Vec<(u64, Vec<CallPage>)>,
-    permits: Vec<OwnedSemaphorePermit>,
-}
+pub struct TruncatedCalls(Mutex<BTreeMap<(u32, usize), Progress>>);
 
-impl Default for TruncatedCalls {
-    fn default() -> Self {
-        let memory = Arc::new(Semaphore::new(TRUNCATED_CALL_BYTES_MAX));
-        Self { tables: Mutex::default(), memory }
-    }
+#[derive(Clone, Default)]
+struct Progress {
+    /// The old partitions that have more pages, by index, with the key of the next page.
+    left: BTreeMap<usize, Bytes>,
+    pages: u64,
+    /// Why the last step has not copied a page.
+    error: Option<String>,
+    patience: Patience,
 }
 
 impl TruncatedCalls {
-    /// Reads the calls of a closed table, unless that is done.
-    pub(super) async fn save(&self, job: &ReplicaJob, table: &TableRecord) {
-        if self.tables.lock().contains_key(&table.id) {
-            return;
-        }
-        let (partitions, transfer) = (&Partitions::new(job, table), &Mutex::default());
-        // Tokens get the memory first, because a gap does not protect a later call with a token.
-        for first in CallPage::first_keys().iter().filter(|_| is_enabled(job)) {
-            let read = |at: usize| async move {
-                if let Err(why) = self.read_pages(partitions, (at, first.clone()), transfer).await {
-                    let partition = &table.partitions[at];
-                    let gap = gap(job, table, partition.first_hash..=partition.last_hash, why);
-                    transfer.lock().gaps.push(gap);
-                }
-            };
-            let all = futures::stream::iter(0..table.partitions.len());
-            all.for_each_concurrent(PARTITIONS_AT_ONCE, read).await;
-        }
-        self.tables.lock().insert(table.id, std::mem::take(&mut *transfer.lock()));
-    }
-
-    async fn read_pages(
+    /// Copies some pages. Returns whether none is left.
+    pub(super) async fn step(
         &self,
-        partitions: &Partitions<'_>,
-        (at, first): (usize, Bytes),
-        transfer: &Mutex<Transfer>,
-    ) -> Result<(), &'static str> {
-        let (partition, mut next) = (&partitions.table.record.partitions[at], Some(first));
-        while let Some(from) = next {
-            let Some(Reply::Calls(page, rest)) = partitions.call(at, Call::ReadCalls(from)).await
-            else {
-                return Err("a partition does not answer");
-            };
-            let bytes = u32::try_from(page.bytes()).unwrap_or(u32::MAX);
-            let permit = self.memory.clone().try_acquire_many_owned(bytes);
-            let mut transfer = transfer.lock();
-            transfer.permits.push(permit.map_err(|_| "they are too many")?);
-            if page.gap_until_ms > 0 {
-                transfer.gaps.push((partition.first_hash..=partition.last_hash, page.gap_until_ms));
-            }
-            transfer.read.push(*page);
-            next = rest;
-        }
-        Ok(())
-    }
-
-    /// Writes the saved calls to a successor that serves no client yet. Returns whether it has all.
-    pub(super) async fn pass_on(&self, job: &ReplicaJob, successor: &TableRecord) -> bool {
-        let Some(truncation) = successor.lineage.truncation.filter(|_| is_enabled(job)) else {
-            return true;
-        };
-        // If this future is dropped, the next pass finds nothing, and writes a gap.
-        let saved = self.tables.lock().remove(&truncation.table_id);
-        let mut transfer = saved.unwrap_or_else(|| {
-            let gap = gap(job, successor, 0..=u64::MAX, "the controller has changed or restarted");
-            Transfer { gaps: vec![gap], ..Transfer::default() }
+        job: &ReplicaJob,
+        table: &TableRecord,
+        successor: TableRecord,
+    ) -> Result<bool> {
+        let id = (successor.id, table.partitions.len());
+        let mut progress = self.0.lock().get(&id).cloned().unwrap_or_else(|| Progress {
+            left: (0..table.partitions.len()).map(|at| (at, Bytes::new())).collect(),
+            ..Progress::default()
         });
-        transfer.divide(successor).await;
-        let partitions = &Partitions::new(job, successor);
-        let writes = transfer.unwritten.iter_mut().enumerate();
-        let writes: Vec<_> = writes.map(|(at, (_, pages))| partitions.write(at, pages)).collect();
-        futures::stream::iter(writes).buffer_unordered(PARTITIONS_AT_ONCE).count().await;
-        let is_done = transfer.unwritten.iter().all(|(_, pages)| pages.is_empty());
-        self.tables.lock().insert(truncation.table_id, transfer);
-        is_done
-    }
-
-    /// Frees the calls of all truncations but those of these tables.
-    pub(super) fn retain(&self, unsettled: &[TableRecord]) {
-        let replaced = unsettled.iter().filter(|it| it.is_being_replaced());
-        let ids: BTreeSet<_> =
-            replaced.filter_map(|it| Some(it.lineage.truncation?.table_id)).collect();
-        self.tables.lock().retain(|id, _| ids.contains(id));
-    }
-}
-
-impl Transfer {
-    /// Assigns the pages and the gaps to the new partitions, unless that is done.
-    async fn divide(&mut self, successor: &TableRecord) {
-        if !self.unwritten.is_empty() {
-            return;
+        let [old, new] = [table.clone(), successor].map(|it| Arc::new(Table::new(it)));
+        let copier = &Copier { service: &job.service, old, new, until: Instant::now() + STEP_TIME };
+        let mut results = stream::iter(std::mem::take(&mut progress.left))
+            .map(|(at, from)| async move { (at, copier.partition(at, from).await) })
+            .buffer_unordered(PARTITIONS_AT_ONCE);
+        let mut silent = Vec::new();
+        progress.error = None;
+        while let Some((at, Copied { pages, next, error, is_silent })) = results.next().await {
+            progress.pages += pages;
+            progress.left.extend(next.map(|next| (at, next)));
+            progress.error = error.map(|it| it.to_string()).or(progress.error);
+            silent.extend(is_silent.then_some(at));
         }
-        for partition in &successor.partitions {
-            let own = self.gaps.iter().filter(|(hashes, _)| {
-                *hashes.start() <= partition.last_hash && partition.first_hash <= *hashes.end()
-            });
-            let gap = own.map(|(_, until_ms)| *until_ms).max().map(CallPage::gap);
-            self.unwritten.push((partition.first_hash, gap.into_iter().collect()));
+
+        let failed: Vec<_> = silent.iter().map(|at| &table.partitions[*at]).collect();
+        let lost = progress.patience.give_up(job, &failed).await?;
+        if !lost.is_empty() {
+            report_loss(job, table).await?;
         }
-        self.read.sort_by_key(CallPage::wall_ms);
-        for page in std::mem::take(&mut self.read) {
-            page.divide(&mut self.unwritten);
-            tokio::task::yield_now().await;
-        }
-    }
-}
-
-/// Calls the partitions of a table. Each call can be repeated.
-struct Partitions<'a> {
-    service: &'a Service,
-    table: Arc<Table>,
-    answered: Mutex<Instant>,
-}
-
-impl<'a> Partitions<'a> {
-    fn new(job: &'a ReplicaJob, table: &TableRecord) -> Self {
-        let table = Arc::new(Table::new(table.clone()));
-        Self { service: &job.service, table, answered: Mutex::new(Instant::now()) }
-    }
-
-    async fn call(&self, at: usize, call: Call) -> Option<Reply> {
-        let (service, allowance) = (self.service, self.service.router.read_allowance());
-        while self.answered.lock().elapsed() < PATIENCE + allowance {
-            let cx = service.background_context(CALL_TIMEOUT + allowance);
-            if let Some(reply) = service.call_partition(&self.table, at, call.clone(), &cx).await {
-                *self.answered.lock() = Instant::now();
-                return Some(reply);
+        for at in silent.into_iter().filter(|at| lost.contains(&table.partitions[*at].group)) {
+            if copier.write(at, CallPage::gap(job.tables.clock.wall_ms())).await.is_ok() {
+                progress.left.remove(&at);
             }
-            tokio::time::sleep(PAUSE).await;
         }
-        None
+        let is_done = progress.left.is_empty();
+        self.0.lock().insert(id, progress);
+        Ok(is_done)
     }
 
-    /// Removes the pages that the partition has stored.
-    async fn write(&self, at: usize, pages: &mut Vec<CallPage>) {
-        while let Some(page) = pages.first().cloned()
-            && self.call(at, Call::InheritCalls(Box::new(page))).await.is_some()
-        {
-            pages.remove(0);
-        }
+    /// Adds the progress of a table's copy to the work of its truncation.
+    pub(super) fn describe(&self, table: &TableRecord, mut work: Work) -> Work {
+        let id = table.lineage.successor.as_ref().map(|it| (it.id, table.partitions.len()));
+        let all = self.0.lock();
+        let Some(progress) = id.and_then(|id| all.get(&id)) else { return work };
+        work.position += progress.pages;
+        work.with_error(progress.error.clone())
+    }
+
+    /// Forgets all truncations but those of these tables.
+    pub(super) fn retain(&self, unsettled: &[TableRecord]) {
+        let successors = || unsettled.iter().filter_map(|it| it.lineage.successor.as_ref());
+        self.0.lock().retain(|(id, _), _| successors().any(|it| it.id == *id));
     }
 }
 
-/// A server for tests forgets calls and tokens, because each test starts afresh.
-fn is_enabled(job: &ReplicaJob) -> bool {
-    job.service.remembers_calls() && !job.tables.is_for_tests
+/// One step of a copy.
+struct Copier<'a> {
+    service: &'a Service,
+    old: Arc<Table>,
+    new: Arc<Table>,
+    until: Instant,
 }
 
-/// Reports that the calls of some hashes are missing up to now.
-fn gap(
-    job: &ReplicaJob,
-    table: &TableRecord,
-    hashes: RangeInclusive<u64>,
-    why: &str,
-) -> (RangeInclusive<u64>, u64) {
-    let table = &table.name;
-    tracing::warn!(table, why, "a truncation loses recent calls: retries can fail for ten minutes");
-    (hashes, job.service.agreed_ms().unwrap_or_else(|| job.tables.clock.wall_ms()))
+/// The result of one step for an old partition.
+struct Copied {
+    pages: u64,
+    /// The key of the next page. `None` after the last.
+    next: Option<Bytes>,
+    error: Option<Error>,
+    /// Whether the partition has sent no page.
+    is_silent: bool,
+}
+
+impl Copier<'_> {
+    /// Copies pages of an old partition until the step ends. It always tries one.
+    async fn partition(&self, at: usize, from: Bytes) -> Copied {
+        let mut copied = Copied { pages: 0, next: Some(from), error: None, is_silent: true };
+        let pages = async {
+            while let Some(from) = copied.next.clone()
+                && (copied.is_silent || Instant::now() < self.until)
+            {
+                let Reply::Calls(page, next) =
+                    self.call(&self.old, at, Call::ReadCalls(from)).await?
+                else {
+                    return Err(Error::internal("a partition has sent no page of calls"));
+                };
+                copied.is_silent = false;
+                self.write(at, *page).await?;
+                (copied.pages, copied.next) = (copied.pages + 1, next);
+            }
+            Ok(())
+        };
+        Copied { error: pages.await.err(), ..copied }
+    }
+
+    /// Divides a page of an old partition among the new ones.
+    async fn write(&self, from: usize, page: CallPage) -> Result<()> {
+        let source = &self.old.record.partitions[from];
+        let first_hashes: Vec<_> = self.new.partitions().iter().map(|it| it.first_hash).collect();
+        let parts = page.divide(source.first_hash..=source.last_hash, &first_hashes);
+        let write = |(at, page)| async move {
+            self.call(&self.new, at, Call::InheritCalls(Box::new(page))).await.map(drop)
+        };
+        stream::iter(parts).map(Ok).try_for_each_concurrent(PARTITIONS_AT_ONCE, write).await
+    }
+
+    async fn call(&self, table: &Arc<Table>, at: usize, call: Call) -> Result<Reply> {
+        let service = self.service;
+        let cx = service.background_context(CALL_TIMEOUT + service.router.read_allowance());
+        service.call_partition(table, at, call, &cx).await
+    }
+}
+
+async fn report_loss(job: &ReplicaJob, table: &TableRecord) -> Result<()> {
+    let text = format!(
+        "the truncation of {} has lost recent calls, because some of its partitions are lost. For \
+         ten minutes, retries can fail, and a transaction with a used token can be applied again",
+        table.name
+    );
+    let cx = job.service.background_context(CATALOG_TIMEOUT);
+    jobs::report(&job.service, &*job.tables.clock, &format!("truncated/{}", table.id), text, &cx)
+        .await
 }

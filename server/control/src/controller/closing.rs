@@ -125,8 +125,8 @@ impl Closing {
             .buffer_unordered(PARTITIONS_AT_ONCE);
         let mut has_silent = false;
         while let Some((at, answer)) = answers.next().await {
-            has_silent |= answer.is_none();
-            let Some(Reply::Closed(is_closed)) = answer else { continue };
+            has_silent |= answer.is_err();
+            let Ok(Reply::Closed(is_closed)) = answer else { continue };
             progress.answered = Instant::now();
             progress.closed.extend(is_closed.then_some(table.partitions[at].group));
         }

@@ -83,7 +83,7 @@ impl Job for ReplicaJob {
     }
 
     fn pending(&self, tables: &TableMirror) -> Vec<Work> {
-        tables.all().filter_map(|table| pending_change(table)).collect()
+        tables.all().filter_map(|it| Some(self.calls.describe(it, pending_change(it)?))).collect()
     }
 }
 
@@ -170,19 +170,22 @@ impl Cluster for ReplicaJob {
             || self.closing.close(&self.service, &self.status, table).await
     }
 
-    async fn keep_history(&self, table: &TableRecord) -> Result<StreamFate> {
+    async fn keep_streams(&self, table: &TableRecord) -> Result<StreamFate> {
         // The cluster's format decides whether streams stay, and the node reads it as it starts.
         if !self.catalog.has_started() {
             return Ok(StreamFate::Pending);
         }
-        if table.is_being_replaced() {
-            Box::pin(self.calls.save(self, table)).await;
-        }
         Box::pin(self.sealing.step(self, table)).await
     }
 
-    async fn inherit_calls(&self, successor: &TableRecord) -> bool {
-        self.catalog.has_started() && Box::pin(self.calls.pass_on(self, successor)).await
+    /// A server for tests forgets calls and tokens, because each test starts afresh.
+    fn keeps_calls(&self) -> Option<bool> {
+        let keeps = || self.service.remembers_calls() && !self.tables.is_for_tests;
+        self.catalog.has_started().then(keeps)
+    }
+
+    async fn copy_calls(&self, table: &TableRecord, successor: TableRecord) -> Result<bool> {
+        Box::pin(self.calls.step(self, table, successor)).await
     }
 
     async fn place_successor(&self, table: &TableRecord) -> Result<(u32, Vec<PartitionRecord>)> {

@@ -104,6 +104,13 @@ fn check_removal(cluster: &ClusterState, node: NodeId) -> Result<()> {
             counted(held.len(), "replica")
         )));
     }
+    let mut tables = cluster.records.iter().flat_map(|records| records.tables.values());
+    if let Some(table) = tables.find(|it| it.needs_for_truncation(node) && cluster.answers(node)) {
+        return Err(in_use(format!(
+            "node {node} has replicas of the table {}, which is being truncated: try again afterwards",
+            table.name
+        )));
+    }
     let lost: Vec<_> = held.iter().filter(|partition| partition.needs(node)).collect();
     if lost.is_empty() {
         return Ok(());

@@ -5,7 +5,8 @@
 //! token  hash 8 · length 4 · text · length 4 · the fields of its record
 //! ```
 
-use std::ops::ControlFlow;
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, RangeInclusive};
 
 use bytes::{BufMut, Bytes};
 
@@ -53,12 +54,6 @@ impl CallPage {
     /// About the size of a full page. It fits into one entry, and a retry reads it quickly.
     pub const BYTES: usize = 128 << 10;
 
-    /// The keys of a partition's first page of tokens, and of its first page of records.
-    #[must_use]
-    pub fn first_keys() -> [Bytes; 2] {
-        [Bytes::new(), key_of(0, 0, 0)]
-    }
-
     /// A page that only says that calls before this wall time are missing.
     #[must_use]
     pub fn gap(until_ms: u64) -> Self {
@@ -66,7 +61,7 @@ impl CallPage {
     }
 
     /// Reads about `bytes_max` from the engine key `from` on, without what has expired. Also returns
-    /// the key of the next page of that kind.
+    /// the key of the next page. The first page has the empty key, and tokens precede records.
     ///
     /// # Errors
     /// A fault of the engine, or a corrupt record.
@@ -76,7 +71,7 @@ impl CallPage {
         (from, bytes_max): (&Bytes, usize),
         Retention { now_ms, from_ms, .. }: Retention,
     ) -> Result<(Self, Option<Bytes>)> {
-        let (mut page, mut bytes, mut next) = (Self::default(), 0, None);
+        let (mut page, mut bytes) = (Self::default(), 0);
         let mut add = |key: &Bytes, value: &Bytes| -> Result<bool> {
             if bytes > 0 && bytes + value.len() > bytes_max {
                 return Ok(false);
@@ -91,7 +86,8 @@ impl CallPage {
             }
             let record = CallRecord::open(key, value)?;
             let wall_ms = record.wall_ms.min(now_ms).next_multiple_of(PERIOD_MS);
-            if !page.takes_writes_of(wall_ms) {
+            // Later writes would prolong the life of the others.
+            if !page.writes.is_empty() && wall_ms > page.wall_ms {
                 return Ok(false);
             }
             if record.wall_ms >= from_ms {
@@ -100,9 +96,10 @@ impl CallPage {
             }
             Ok(true)
         };
-        let range = match *from < key_of(0, 0, 0) {
-            true => spec.ranges().tokens,
-            false => range_of(spec, 0..u64::MAX),
+        let records = range_of(spec, 0..u64::MAX);
+        let (range, mut next) = match *from < key_of(0, 0, 0) {
+            true => (spec.ranges().tokens, Some(records.start)),
+            false => (records, None),
         };
         if range.end.as_ref().is_none_or(|end| from < end) {
             let range = KeyRange { start: range.start.max(from.clone()), ..range };
@@ -117,33 +114,36 @@ impl CallPage {
         Ok((page, next))
     }
 
-    /// The time of the page's writes. A partition expires records in the order of their entries.
-    #[must_use]
-    pub const fn wall_ms(&self) -> u64 {
-        self.wall_ms
-    }
-
     /// About the most bytes that the page adds to an entry.
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.writes.len() + self.token_bytes
     }
 
-    /// Adds each write and token to the pages of the partition with its hash. `partitions` has
-    /// their first hashes in ascending order, from 0.
-    pub fn divide(self, partitions: &mut [(u64, Vec<Self>)]) {
-        let Self { wall_ms, writes, tokens, .. } = self;
+    /// Divides the page of a partition with these `hashes` among others, and returns the parts by
+    /// their index. `first_hashes` ascend from 0.
+    #[must_use]
+    pub fn divide(
+        self,
+        hashes: RangeInclusive<u64>,
+        first_hashes: &[u64],
+    ) -> BTreeMap<usize, Self> {
+        let Self { gap_until_ms, wall_ms, writes, tokens, .. } = self;
+        let index_of = |hash| first_hashes.partition_point(|it| *it <= hash).saturating_sub(1);
+        let mut parts = BTreeMap::<_, Self>::new();
+        if gap_until_ms > 0 {
+            let all = index_of(*hashes.start())..=index_of(*hashes.end());
+            parts.extend(all.map(|at| (at, Self::gap(gap_until_ms))));
+        }
         for (id, answer) in (CallRecord { wall_ms, writes: writes.into() }).writes() {
-            if let Some(page) = open_page(partitions, id.hash, wall_ms) {
-                page.wall_ms = page.wall_ms.max(wall_ms);
-                put_write(&mut page.writes, id, &answer);
-            }
+            let part = parts.entry(index_of(id.hash)).or_default();
+            part.wall_ms = wall_ms;
+            put_write(&mut part.writes, id, &answer);
         }
         for token in tokens {
-            if let Some(page) = open_page(partitions, token.hash, 0) {
-                page.push_token(token);
-            }
+            parts.entry(index_of(token.hash)).or_default().push_token(token);
         }
+        parts
     }
 
     /// The bytes that a node sends to another one.
@@ -178,27 +178,8 @@ impl CallPage {
         Some(page)
     }
 
-    /// Whether writes of this time would not prolong the life of the others.
-    const fn takes_writes_of(&self, wall_ms: u64) -> bool {
-        self.writes.is_empty() || wall_ms <= self.wall_ms
-    }
-
     fn push_token(&mut self, token: PagedToken) {
         self.token_bytes += TOKEN_BYTES + token.text.len() + token.stored.read_units.len();
         self.tokens.push(token);
     }
-}
-
-/// The last page of the partition with a hash, or a new one if that cannot take more.
-fn open_page(
-    partitions: &mut [(u64, Vec<CallPage>)],
-    hash: u64,
-    wall_ms: u64,
-) -> Option<&mut CallPage> {
-    let after = partitions.partition_point(|(first_hash, _)| *first_hash <= hash);
-    let (_, pages) = partitions[..after].last_mut()?;
-    if pages.last().is_none_or(|it| it.bytes() >= CallPage::BYTES || !it.takes_writes_of(wall_ms)) {
-        pages.push(CallPage::default());
-    }
-    pages.last_mut()
 }

@@ -88,23 +88,18 @@ impl Leader {
         from_ms: u64,
     ) -> [Self; N] {
         let retention = Retention { now_ms: from_ms + 600_000, from_ms, writes_max: 0 };
-        let mut partitions = first_hashes.map(|hash| (hash, Vec::new()));
-        for mut next in CallPage::first_keys().map(Some) {
-            while let Some(from) = next {
-                let (reader, page) = (self.engine.as_ref(), (&from, bytes_max));
-                let (page, rest) = CallPage::read(reader, &spec(), page, retention).unwrap();
-                assert_eq!(CallPage::decode(page.encode()).as_ref(), Some(&page));
-                page.divide(&mut partitions);
-                next = rest;
+        let (mut successors, mut next) = ([(); N].map(|()| Self::on_memory()), Some(Bytes::new()));
+        while let Some(from) = next {
+            let (reader, page) = (self.engine.as_ref(), (&from, bytes_max));
+            let (page, rest) = CallPage::read(reader, &spec(), page, retention).unwrap();
+            assert_eq!(CallPage::decode(page.encode()).as_ref(), Some(&page));
+            for (at, part) in page.divide(0..=u64::MAX, &first_hashes) {
+                successors[at]
+                    .run_alone(PartitionRequest::Calls(CallStep::Inherit(Box::new(part))));
             }
+            next = rest;
         }
-        partitions.map(|(_, pages)| {
-            let mut successor = Self::on_memory();
-            for page in pages {
-                successor.run_alone(PartitionRequest::Calls(CallStep::Inherit(Box::new(page))));
-            }
-            successor
-        })
+        successors
     }
 
     fn successor(&self, from_ms: u64) -> Self {
@@ -257,6 +252,12 @@ fn truncations_do_not_prolong_the_life_of_a_call() {
         [1, 2, 3].map(|call| successor.kept(call, &key("a", 0)).is_some())
     };
     assert_eq!([60_000, 60_001, 120_001].map(kept), [[true; 3], [false, false, true], [false; 3]]);
+}
+
+#[test]
+fn a_gap_reaches_the_partitions_that_share_its_hashes() {
+    let parts = CallPage::gap(7).divide(15..=30, &[0, 10, 20, 30, 40]);
+    assert_eq!(parts, [1, 2, 3].map(|at| (at, CallPage::gap(7))).into());
 }
 
 proptest! {

@@ -22,7 +22,7 @@ use crate::engine::{Direction, KeyRange, Reader};
 use crate::error::{Error, Result};
 use crate::key::EngineKey;
 use crate::machine::GroupId;
-use crate::partition::calls::{CallGap, CallRecord};
+use crate::partition::calls::{CallGap, CallPage, CallRecord};
 use crate::partition::cursor::{self, Cursor, KeyedRecord};
 
 /// The format that is written, and the newest one that can be read.
@@ -395,6 +395,8 @@ pub fn fuzz_decode(data: &[u8]) -> usize {
         assert_eq!(record.seal(b"key"), value, "{}", R::NAME);
         1
     }
+    let page = CallPage::decode(Bytes::copy_from_slice(data));
+    assert!(page.is_none_or(|page| page.encode() == data), "a page of calls");
     fits::<Lock>(data)
         + fits::<CommitRecord>(data)
         + fits::<StoredToken>(data)

@@ -23,6 +23,7 @@ use stator_replicas::transactions::{
     Call, Failure, Reply, TransactionEvent, TransactionService, Transactions, Verdict,
 };
 use stator_server_base::clock::Clock as _;
+use stator_server_base::errors::unavailable;
 use stator_storage::partition::transactions::{Place, Step, StepOutcome, tokens};
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
@@ -75,18 +76,18 @@ impl Service {
         }
     }
 
-    /// Calls the partition at `index` of a table that is being deleted or created. `None` if it
-    /// does not answer.
+    /// Calls the partition at `index` of a table that is being deleted or created.
     pub fn call_partition<'a>(
         &'a self,
         table: &'a Arc<Table>,
         index: usize,
         call: Call,
         cx: &'a CallContext,
-    ) -> BoxFuture<'a, Option<Reply>> {
+    ) -> BoxFuture<'a, Result<Reply>> {
         Box::pin(async move {
             let locate = || std::future::ready(Ok(Located::at(table.clone(), index, ())));
-            self.route_call(locate, &call, cx).await.ok()?.0
+            let (reply, _) = self.route_call(locate, &call, cx).await?;
+            reply.ok_or_else(|| unavailable("the partition has split"))
         })
     }
 

@@ -189,11 +189,8 @@ impl PartitionEvaluator {
     }
 
     fn inherit_calls(&mut self, page: CallPage, draft: &mut Draft) {
-        let (CallPage { gap_until_ms, wall_ms, writes, tokens, .. }, old) =
-            (page, self.state.transactions);
-        let call_gap =
-            CallGap { until_ms: gap_until_ms.max(old.call_gap.until_ms), ..old.call_gap };
-        self.push_summary(Summary { call_gap, ..old }, draft);
+        let CallPage { gap_until_ms, wall_ms, writes, tokens, .. } = page;
+        self.extend_gap(CallGap { losses: 0, until_ms: gap_until_ms }, draft);
         let from_ms = self.fences_from_ms(draft);
         for token in tokens {
             if self.spec.owns(token.hash) {
@@ -210,18 +207,22 @@ impl PartitionEvaluator {
     }
 
     fn forget_calls(&mut self, keys: &[Bytes], gap: CallGap, draft: &mut Draft) {
-        let (range, old) = (self.spec.ranges().calls, self.state.transactions.call_gap);
-        let call_gap = CallGap {
-            losses: old.losses.max(gap.losses),
-            until_ms: old.until_ms.max(gap.until_ms),
-        };
         // The gap comes first, because some engines show a part of a batch.
-        if call_gap != old {
-            self.push_summary(Summary { call_gap, ..self.state.transactions }, draft);
-        }
+        self.extend_gap(gap, draft);
+        let range = self.spec.ranges().calls;
         for key in keys.iter().filter(|key| range.contains(key)) {
             self.push_record(key, None::<&CallRecord>, draft);
         }
+    }
+
+    /// Always writes, so the draft has an entry afterwards.
+    fn extend_gap(&mut self, gap: CallGap, draft: &mut Draft) {
+        let old = self.state.transactions;
+        let call_gap = CallGap {
+            losses: old.call_gap.losses.max(gap.losses),
+            until_ms: old.call_gap.until_ms.max(gap.until_ms),
+        };
+        self.push_summary(Summary { call_gap, ..old }, draft);
     }
 
     pub(super) fn push_summary(&mut self, transactions: Summary, draft: &mut Draft) {

@@ -110,7 +110,8 @@ impl PartitionRequest {
             | Self::Trim(_)
             | Self::Forget { .. }
             | Self::Trigger(_)
-            | Self::Calls(CallStep::Forget(..) | CallStep::Inherit(_)) => true,
+            | Self::Calls(CallStep::Forget(..)) => true,
+            Self::Calls(CallStep::Inherit(page)) => !is_scarce || page.bytes() == 0,
             Self::Archive(step) => !matches!(step, ArchiveStep::Load { .. }),
             // A table is deleted only after its splits are cancelled.
             Self::Split(_, SplitStep::Cancel) => true,
