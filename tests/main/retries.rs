@@ -423,3 +423,27 @@ async fn extensions_move_the_folder_of_an_older_version_to_the_newest_format() {
     let (server, call) = (local.endpoint(), Call::add("a"));
     assert_eq!([count(&call.attempt(server, 1)), count(&call.retry(server))], [1, 1]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_truncation_keeps_the_tokens_in_the_folder_of_an_older_version() {
+    let dir = directory();
+    let mut older = LocalOptions::new().dir(dir.path());
+    older.config_mut().newest_format = 8;
+    let local = older.start().await.expect("started");
+    send(local.endpoint(), "CreateTable", &definition(TABLE, &["id"]));
+    assert!(local.close().await);
+
+    let database = stator::open(dir.path().join("stator-local")).await.expect("opened");
+    let client = database.client();
+    let write = async || {
+        let put = client.put_item().table_name(TABLE).item("id", "a");
+        let transaction = client.transact_write_items().client_request_token("once").put(put);
+        transaction.send().await.expect("committed");
+        client.scan().table_name(TABLE).send().await.expect("scanned").count
+    };
+    assert_eq!(write().await, 1);
+    client.truncate_table().table_name(TABLE).send().await.expect("truncated");
+    assert_eq!(write().await, 0);
+    drop(client);
+    assert!(database.close().await);
+}

@@ -117,6 +117,13 @@ impl Action {
         Ok((0..COUNT).map(Self).filter(|action| actions.contains(*action)).collect())
     }
 
+    /// Whether it needs only its table's record, and so is served during a truncation.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_only_record(self) -> bool {
+        const { [Self::named("DescribeTable"), Self::named("DeleteTable")] }.contains(&self)
+    }
+
     /// Whether its resource is a stream or a backup, and not their table.
     #[must_use]
     pub fn is_below_table(self) -> bool {

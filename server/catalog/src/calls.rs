@@ -75,7 +75,8 @@ pub async fn change(
     let mut request = requests::change(from, to);
     // A write returns all that it sets, and a large answer is not kept.
     if from.settings == to.settings && from.options == to.options {
-        request.update_expression = Some("SET #status = :status, #protected = :protected".into());
+        let update = request.update_expression.take();
+        request.update_expression = update.map(|it| it.replace(", #settings = :settings", ""));
         request.expression_attribute_values.remove(":settings");
     }
     held(catalog.0.update(with_note(request, call, summary(to))).await)

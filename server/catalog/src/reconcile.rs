@@ -265,17 +265,16 @@ async fn prepare_successor(cluster: &impl Cluster, table: &mut TableRecord) -> R
             keeps_calls => return Ok(keeps_calls.is_some()),
         }
     }
-    if let Some(successor) = table.lineage.successor.clone().filter(|it| !it.has_calls) {
-        let new = table.of_successor(&successor);
-        if !start_replicas(cluster, &new).await {
-            let removed = removed_nodes(cluster).await?;
-            if new.partitions.iter().any(|it| it.has_lost_its_quorum(|at| removed.contains(&at))) {
-                // The nodes remove the replicas of the former successor by themselves.
-                add_successor(cluster, table).await?;
-            }
-        } else if cluster.copy_calls(table, new).await? {
-            set_successor(cluster, table, Successor { has_calls: true, ..successor }).await?;
+    let Some(successor) = table.lineage.successor.clone() else { return Ok(false) };
+    let new = table.of_successor(&successor);
+    if successor.has_calls || !start_replicas(cluster, &new).await {
+        let removed = removed_nodes(cluster).await?;
+        if new.partitions.iter().any(|it| it.has_lost_its_quorum(|at| removed.contains(&at))) {
+            // The nodes remove the replicas of the former successor by themselves.
+            add_successor(cluster, table).await?;
         }
+    } else if cluster.copy_calls(table, new).await? {
+        set_successor(cluster, table, Successor { has_calls: true, ..successor }).await?;
     }
     Ok(table.lineage.successor.as_ref().is_some_and(|it| it.has_calls))
 }
@@ -365,7 +364,7 @@ async fn remove_replicas(
 }
 
 /// The nodes that have been removed from the cluster.
-pub async fn removed_nodes(cluster: &impl Cluster) -> Result<BTreeSet<NodeId>> {
+async fn removed_nodes(cluster: &impl Cluster) -> Result<BTreeSet<NodeId>> {
     let nodes = cluster.records().all_nodes().await?;
     Ok(nodes.iter().filter(|it| it.state == NodeState::Removed).map(|it| it.id).collect())
 }

@@ -33,7 +33,7 @@ pub fn put(item: &Item) -> PutItem {
 
 /// Builds the update of a table's status, protection, settings and options. It fails if the stored
 /// values differ from `from`, or if the name belongs to another table. Options are checked and
-/// written only if they change.
+/// written only if they change. It can also turn a truncation into a deletion.
 pub fn change(from: &TableRecord, to: &TableRecord) -> UpdateItem {
     let mut names = vec![
         ("#status", "status"),
@@ -60,6 +60,13 @@ pub fn change(from: &TableRecord, to: &TableRecord) -> UpdateItem {
         } else {
             condition += " AND attribute_not_exists(#options)";
         }
+    }
+    if let Some(successor) = &from.lineage.successor {
+        values.push((":old_successor", successor.to_value()));
+        condition += " AND successor = :old_successor";
+    }
+    if from.is_being_replaced() && to.lineage.truncation.is_none() {
+        update.insert_str(0, "REMOVE truncation, successor ");
     }
     let names = names.into_iter().map(|(name, of)| (name.to_owned(), of.to_owned()));
     UpdateItem {

@@ -71,17 +71,26 @@ pub(crate) fn set_successor(table: &TableRecord, successor: &Successor) -> Updat
     request
 }
 
-/// Like [`requests::change`], but it also fails if the stored successor differs.
+/// Like [`requests::change`], but it also fails if the truncation has become a deletion, or has got
+/// a successor.
 fn change(from: &TableRecord, to: &TableRecord) -> UpdateItem {
     let mut request = requests::change(from, to);
-    let condition = request.condition_expression.get_or_insert_default();
-    if let Some(successor) = &from.lineage.successor {
-        condition.push_str(" AND successor = :old_successor");
-        request.expression_attribute_values.insert(":old_successor".into(), successor.to_value());
-    } else {
-        condition.push_str(" AND attribute_not_exists(successor)");
+    if from.lineage.successor.is_none() {
+        let condition = request.condition_expression.get_or_insert_default();
+        condition.push_str(" AND attribute_exists(truncation) AND attribute_not_exists(successor)");
     }
     request
+}
+
+/// Turns a truncation that has not taken effect into a deletion, because it can wait for long. The
+/// nodes remove the successor's replicas by themselves. An older controller would still replace the
+/// table, so this needs format 9.
+pub fn as_deletion(table: &TableRecord) -> Option<TableRecord> {
+    if !table.is_being_replaced() || table.status != TableStatus::Deleting {
+        return None;
+    }
+    let lineage = Lineage { truncation: None, successor: None, ..table.lineage.clone() };
+    Some(TableRecord { lineage, ..table.clone() })
 }
 
 /// Replaces `table` by its successor, unless it is outdated. The other attributes of the record

@@ -15,7 +15,9 @@ use stator_model::key::Key;
 use stator_model::schema::TableStatus;
 use stator_model::{Answer, EncodedItem, ErrorKind, Item, Request, Result};
 use stator_replicas::transactions::{Call, Reply};
+use stator_server_control::membership::description::describe_cluster;
 use stator_server_data::context::CallContext;
+use stator_server_problems::findings;
 use stator_storage::partition::calls::CallPage;
 use stator_test_support::http;
 use stator_test_support::wait::until;
@@ -243,14 +245,48 @@ async fn a_truncation_copies_all_pages_of_tokens() {
 
 #[tokio::test]
 async fn a_truncation_reports_the_calls_of_a_lost_partition() {
+    let node = truncating_on_absent_node(NodeState::Removed).await;
+    settled_id(&node, "lost").await.expect("it exists");
+    expect_gap(&node, "lost").await;
+    let all = findings(&describe_cluster(&node.inner.membership, &context(&node)).await, 0);
+    let is_loss = |text: &str| text.contains("truncation of lost has lost recent calls");
+    assert!(all.iter().any(|it| is_loss(&it.text)), "{all:?}");
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_truncation_waits_for_a_silent_partition_until_its_table_is_deleted() {
+    let node = truncating_on_absent_node(NodeState::Draining).await;
+    let record =
+        async || node.inner.service.table_record("lost", &context(&node)).await.expect("read");
+    until("it has a successor", async || {
+        record().await.is_some_and(|it| it.lineage.successor.is_some())
+    })
+    .await;
+    // Longer than a step of the copy.
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert!(record().await.and_then(|it| it.lineage.successor).is_some_and(|it| !it.has_calls));
+    let delete = DeleteTable { table_name: "lost".to_owned() };
+    attempt(&node, (2, 1), &delete.into()).await.expect("deleted");
+    // The deletion waits for the node, too.
+    assert_eq!(record().await.map(|it| it.describe().status), Some(TableStatus::Deleting));
+    let records = node.inner.service.records(&context(&node));
+    records.set_node_state(NodeId(9), NodeState::Removed).await.expect("removed");
+    assert_eq!(settled_id(&node, "lost").await, None);
+    drop(records);
+    node.shutdown().await;
+}
+
+/// A node that truncates the closed table `lost`, whose partitions are on a node that never answers.
+async fn truncating_on_absent_node(state: NodeState) -> Node {
     let node = empty_node().await;
     attempt(&node, (1, 1), &new_table("songs").into()).await.expect("created");
     settled_id(&node, "songs").await.expect("it exists");
     let (records, cx) = (&node.inner.service.records, context(&node));
     let (client, id) = (records.client(&cx), NodeId(9));
-    let lost = NodeRecord { id, ..client.nodes().await.expect("listed").remove(0) };
-    client.set_node_state(id, NodeState::Removed).await.expect("removed");
-    client.put(&lost.to_item()).await.expect("written");
+    let absent = NodeRecord { id, ..client.nodes().await.expect("listed").remove(0) };
+    client.set_node_state(id, state).await.expect("written");
+    client.put(&absent.to_item()).await.expect("written");
 
     let mut table = records.table("songs", &cx).await.expect("read").record.clone();
     (table.name, table.status) = ("lost".to_owned(), TableStatus::Deleting);
@@ -263,11 +299,8 @@ async fn a_truncation_reports_the_calls_of_a_lost_partition() {
     let mut item = table.to_item();
     item.insert("closed_id".to_owned(), number(table.id.into()));
     client.put(&item).await.expect("written");
-    settled_id(&node, "lost").await.expect("it exists");
-    expect_gap(&node, "lost").await;
-    let failures = client.failures(10).await.expect("listed");
-    assert!(failures[0].text.contains("truncation of lost has lost recent calls"), "{failures:?}");
-    node.shutdown().await;
+    drop(client);
+    node
 }
 
 /// A table's first partition serves first attempts and their retries, but no unknown retry.

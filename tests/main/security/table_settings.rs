@@ -40,7 +40,12 @@ impl Site {
     }
 
     fn start(&self, name: &str) -> Node<'_> {
+        self.start_with(name, &[])
+    }
+
+    fn start_with(&self, name: &str, more: &[String]) -> Node<'_> {
         let mut command = serve(self.dir.path(), name);
+        command.args(more);
         command.args(["--certs-dir=certs", "--backup-store=store", "--request-timeout=60s"]);
         command.args(["--zone=a", "--labels=eu,ssd", "--trigger-credentials=aws"]);
         command.args(["--trigger-hosts=loopback", "--encrypted-disk"]);
@@ -422,4 +427,33 @@ async fn without_a_signature_only_denials_come_back_until_the_store_is_trusted()
     other.run(&format!("{restore} --trust-store")).ok();
     assert!(has_trigger(&other) && other.can_scan(&other.key("rotate eve")).await);
     assert!(!other.can_scan(&bob).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_truncation_that_waits_for_space_can_be_described_and_deleted() {
+    let site = Site::new().await;
+    let mut node = site.start("node");
+    let admin = &node.key("create admin --policy admin.json");
+    node.run("table create pay --key id:S --partitions 1 --wait").ok();
+    let put = json!({"Put": {"TableName": "pay", "Item": {"id": {"S": "a"}}}});
+    let transaction = json!({"ClientRequestToken": "once", "TransactItems": [put]});
+    assert_eq!(node.call(admin, "TransactWriteItems", transaction).await, json!({}));
+    node.running.kill();
+
+    let disk = rustix::fs::statvfs(site.dir.path()).expect("measured");
+    let node =
+        site.start_with("node", &[format!("--min-free={}B", 4 * disk.f_bavail * disk.f_frsize)]);
+    let (dir, endpoint) = (site.dir.path().to_owned(), node.running.endpoint().to_owned());
+    let line = format!("table truncate pay --yes --certs-dir certs --endpoints {endpoint}");
+    let truncation = tokio::task::spawn_blocking(move || run(&dir, &line));
+    let call = async |operation| node.call(admin, operation, json!({"TableName": "pay"})).await;
+    let is_truncating = async || call("DescribeTable").await["Table"]["TableStatus"] == "CREATING";
+    stator_test_support::wait::until("the truncation has begun", is_truncating).await;
+    assert_eq!(exception(&call("DeleteTable").await), "ResourceInUseException");
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    assert!(is_truncating().await, "the token does not fit");
+
+    node.run("table delete pay --yes --wait").ok();
+    assert_eq!(exception(&call("DescribeTable").await), "ResourceNotFoundException");
+    truncation.await.expect("the command ends");
 }

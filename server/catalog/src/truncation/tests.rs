@@ -3,6 +3,7 @@ use std::task::{Context, Waker};
 
 use stator_consensus::{GroupId, NodeId};
 use stator_model::EncodedItem;
+use stator_model::call::CallAttempt;
 use stator_model::limits::{ITEM_BYTES_MAX, TABLE_PARTITIONS_MAX};
 use stator_model::schema::{GlobalIndex, KeyType, StreamView};
 use stator_model::sync::Mutex;
@@ -141,18 +142,45 @@ fn controllers_that_overlap_and_crash_create_one_successor() {
 
 #[test]
 fn a_successor_on_removed_nodes_is_placed_again() {
-    let world = World { keeps_calls: true, ..truncating(0) };
-    let (client, table) = (world.catalog.client(), world.catalog.table());
-    run(client.put(&node_record(LOST.0).to_item()));
-    assert!(run(client.set_node_state(LOST, NodeState::Removed)));
-    let partitions =
-        place(99, 1, 1, candidates(&[], &[], [(LOST, String::new(), true)].into_iter()));
-    assert!(run(client.set_successor(&table, &Successor { id: 99, partitions, has_calls: false })));
-    assert!(world.catalog.table().needs_for_truncation(LOST));
-    assert!((0..4).any(|_| run(reconcile(&world))));
-    let table = world.catalog.table();
-    assert_eq!((table.status, &*world.receivers.lock()), (TableStatus::Active, &[table.id].into()));
-    assert_ne!(table.id, 99);
+    for has_calls in [false, true] {
+        let world = World { keeps_calls: true, ..truncating(0) };
+        let (client, table) = (world.catalog.client(), world.catalog.table());
+        run(client.put(&node_record(LOST.0).to_item()));
+        assert!(run(client.set_node_state(LOST, NodeState::Removed)));
+        let partitions =
+            place(99, 1, 1, candidates(&[], &[], [(LOST, String::new(), true)].into_iter()));
+        assert!(run(client.set_successor(&table, &Successor { id: 99, partitions, has_calls })));
+        assert!(world.catalog.table().needs_for_truncation(LOST));
+        assert!((0..4).any(|_| run(reconcile(&world))));
+        let table = world.catalog.table();
+        assert_eq!(
+            (table.status, &*world.receivers.lock()),
+            (TableStatus::Active, &[table.id].into())
+        );
+        assert_ne!(table.id, 99);
+    }
+}
+
+#[test]
+fn no_controller_continues_a_truncation_that_has_become_a_deletion() {
+    for call in [None, Some(CallAttempt { id: 1, number: 1 })] {
+        let world = World { keeps_calls: true, ..truncating(0) };
+        let (client, before) = (world.catalog.client(), world.catalog.table());
+        let partitions =
+            place(99, 1, 1, candidates(&[], &[], [(LOST, String::new(), true)].into_iter()));
+        let successor = Successor { id: 99, partitions, has_calls: false };
+        assert!(run(client.set_successor(&before, &successor)));
+        let copying = world.catalog.table();
+        let deleting = as_deletion(&copying).expect("it has not taken effect");
+        assert!(run(crate::calls::change(&client, &copying, &deleting, call)));
+        assert_eq!(world.catalog.table(), deleting);
+        for outdated in [before, copying] {
+            assert!(!run(client.set_successor(&outdated, &successor)));
+            assert!(!run(client.replace_table(&outdated, 99, &successor.partitions)));
+        }
+        run(reconcile(&world));
+        assert_eq!(run(client.table("music")), None);
+    }
 }
 
 #[test]

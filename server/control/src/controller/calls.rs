@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use stator_catalog::reconcile::{Cluster as _, Records as _};
 use stator_catalog::records::TableRecord;
 use stator_model::sync::Mutex;
 use stator_model::{Error, Result};
@@ -19,7 +20,7 @@ use stator_server_data::serve::Service;
 use stator_storage::partition::calls::CallPage;
 use tokio::time::Instant;
 
-use super::patience::Patience;
+use super::closing::lost_partitions;
 use super::replicas::ReplicaJob;
 use crate::jobs::{self, CATALOG_TIMEOUT, Work};
 
@@ -40,7 +41,6 @@ struct Progress {
     pages: u64,
     /// Why the last step has not copied a page.
     error: Option<String>,
-    patience: Patience,
 }
 
 impl TruncatedCalls {
@@ -56,8 +56,10 @@ impl TruncatedCalls {
             left: (0..table.partitions.len()).map(|at| (at, Bytes::new())).collect(),
             ..Progress::default()
         });
+        let first_hashes = successor.partitions.iter().map(|it| it.first_hash).collect();
         let [old, new] = [table.clone(), successor].map(|it| Arc::new(Table::new(it)));
-        let copier = &Copier { service: &job.service, old, new, until: Instant::now() + STEP_TIME };
+        let until = Instant::now() + STEP_TIME;
+        let copier = &Copier { service: &job.service, old, new, first_hashes, until };
         let mut results = stream::iter(std::mem::take(&mut progress.left))
             .map(|(at, from)| async move { (at, copier.partition(at, from).await) })
             .buffer_unordered(PARTITIONS_AT_ONCE);
@@ -70,12 +72,21 @@ impl TruncatedCalls {
             silent.extend(is_silent.then_some(at));
         }
 
-        let failed: Vec<_> = silent.iter().map(|at| &table.partitions[*at]).collect();
-        let lost = progress.patience.give_up(job, &failed).await?;
-        if !lost.is_empty() {
+        // The copy waits for any partition that may answer again, because that has tokens.
+        if !silent.is_empty() {
+            let lost = lost_partitions(&job.service, &job.status, table).await;
+            silent.retain(|at| lost.contains(&table.partitions[*at].group));
+        }
+        if !silent.is_empty() {
+            // Another controller may have ended the copy, and then removed those partitions.
+            let stored =
+                job.records().table(&table.name).await?.and_then(|it| it.lineage.successor);
+            if stored.is_none_or(|it| it.id != id.0 || it.has_calls) {
+                return Ok(false);
+            }
             report_loss(job, table).await?;
         }
-        for at in silent.into_iter().filter(|at| lost.contains(&table.partitions[*at].group)) {
+        for at in silent {
             if copier.write(at, CallPage::gap(job.tables.clock.wall_ms())).await.is_ok() {
                 progress.left.remove(&at);
             }
@@ -106,6 +117,8 @@ struct Copier<'a> {
     service: &'a Service,
     old: Arc<Table>,
     new: Arc<Table>,
+    /// Those of the new partitions.
+    first_hashes: Vec<u64>,
     until: Instant,
 }
 
@@ -144,8 +157,7 @@ impl Copier<'_> {
     /// Divides a page of an old partition among the new ones.
     async fn write(&self, from: usize, page: CallPage) -> Result<()> {
         let source = &self.old.record.partitions[from];
-        let first_hashes: Vec<_> = self.new.partitions().iter().map(|it| it.first_hash).collect();
-        let parts = page.divide(source.first_hash..=source.last_hash, &first_hashes);
+        let parts = page.divide(source.first_hash..=source.last_hash, &self.first_hashes);
         let write = |(at, page)| async move {
             self.call(&self.new, at, Call::InheritCalls(Box::new(page))).await.map(drop)
         };

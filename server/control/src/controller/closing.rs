@@ -143,6 +143,25 @@ impl Closing {
     }
 }
 
+/// The partitions of a closed table that will never answer: the replicas of their quorum are
+/// missing, or their nodes are removed.
+pub(super) async fn lost_partitions(
+    service: &Service,
+    status: &StatusReader,
+    table: &TableRecord,
+) -> BTreeSet<GroupId> {
+    let cx = service.background_context(STATE_TIMEOUT);
+    let cluster = ClusterState::read(service, status, Vec::new, &cx).await;
+    lost_without(&cluster, table, &missing_replicas(&cluster, table))
+}
+
+/// The partitions that have no quorum without the removed nodes and the replicas that are `gone`.
+fn lost_without(cluster: &ClusterState, table: &TableRecord, gone: &Replicas) -> BTreeSet<GroupId> {
+    without_quorum(cluster, table, |group, node| {
+        cluster.state_of(node) == NodeState::Removed || gone.contains(&(group, node))
+    })
+}
+
 /// The replicas of a table's partitions that their nodes do not have, although they answer. A node
 /// that still has an ancestor may yet get the partition from its split.
 fn missing_replicas(cluster: &ClusterState, table: &TableRecord) -> Replicas {
@@ -186,9 +205,7 @@ fn may_abandon(
     open: &[GroupId],
     gone: &Replicas,
 ) -> bool {
-    let lost = without_quorum(cluster, table, |group, node| {
-        cluster.state_of(node) == NodeState::Removed || gone.contains(&(group, node))
-    });
+    let lost = lost_without(cluster, table, gone);
     // Only a leader knows the locks of its partition.
     let is_independent = |partition: PartitionState<'_>| {
         // The locks of a split partition are in its children, which the catalog may lack.

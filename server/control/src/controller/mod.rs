@@ -1,13 +1,12 @@
 //! The jobs that place replicas: `replicas` creates and removes them, and `moves` replaces and moves
 //! them. Their plans are in [`stator_catalog`]. `records` keeps the catalog tidy.
 //! `splits` divides partitions. `remnants` keeps the streams of deleted tables, and `calls` the
-//! recent calls of truncated ones. `patience` limits how long both wait.
+//! recent calls of truncated ones.
 
 mod calls;
 mod closing;
 mod comparisons;
 pub mod moves;
-mod patience;
 pub mod records;
 pub mod remnants;
 pub mod replicas;

@@ -6,29 +6,34 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_catalog::mirror::TableMirror;
+use stator_catalog::nodes::NodeState;
 use stator_catalog::reconcile::{StreamFate, unconfigured};
-use stator_catalog::records::TableRecord;
+use stator_catalog::records::{PartitionRecord, TableRecord};
 use stator_catalog::settings::SettingsRecord;
 use stator_model::Result;
 use stator_model::schema::TableStatus;
 use stator_model::sync::Mutex;
 use stator_replicas::upkeep::UpkeepService as _;
 use stator_server_base::formats::WITH_REMNANTS;
+use tokio::time::Instant;
 
-use super::patience::Patience;
 use super::replicas::ReplicaJob;
 use crate::jobs::{self, CATALOG_TIMEOUT, Job};
 use crate::tables::TableOperations;
 
-/// The tables that are being sealed, by id.
+/// If no further partition is sealed for so long, although their nodes are up, the
+/// streams are dropped. Otherwise a table whose data is lost could never be deleted.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
+
+/// For each table that is being sealed: how many partitions are left, and since when.
 #[derive(Default)]
-pub struct Sealing(Mutex<BTreeMap<u32, Patience>>);
+pub struct Sealing(Mutex<BTreeMap<u32, (usize, Instant)>>);
 
 impl Sealing {
     /// Takes the next step for a closed table. Each one is stored, so any controller can continue.
     pub(super) async fn step(&self, job: &ReplicaJob, table: &TableRecord) -> Result<StreamFate> {
         let (service, settings) = (&*job.service, &table.settings);
-        let mut patience = self.0.lock().remove(&table.id).unwrap_or_default();
+        let waiting = self.0.lock().remove(&table.id);
         if !job.tables.leaves_remnant(table) {
             return Ok(StreamFate::Dropped);
         }
@@ -46,8 +51,14 @@ impl Sealing {
             let is_stored = service.records(&cx()).store_remnant(table).await?;
             return Ok(if is_stored { StreamFate::Kept } else { StreamFate::Pending });
         } else if let left @ [_, ..] = &unconfigured(job, table).await[..] {
-            if patience.give_up(job, left).await?.is_empty() {
-                self.0.lock().insert(table.id, patience);
+            let unchanged = waiting.filter(|(count, _)| *count == left.len());
+            let since = match quorum_of(job, left).await? {
+                Quorum::Up => Some(unchanged.map_or_else(Instant::now, |(_, since)| since)),
+                Quorum::Down => Some(Instant::now()),
+                Quorum::Lost => None,
+            };
+            if let Some(since) = since.filter(|since| since.elapsed() < GIVE_UP_AFTER) {
+                self.0.lock().insert(table.id, (left.len(), since));
                 return Ok(StreamFate::Pending);
             }
             let why = "some of its partitions are lost, or stay locked";
@@ -59,6 +70,31 @@ impl Sealing {
         jobs::change(service, table, TableRecord { settings: new, ..table.clone() }).await?;
         Ok(StreamFate::Pending)
     }
+}
+
+/// The nodes of a partition's quorum.
+enum Quorum {
+    Up,
+    /// They may return.
+    Down,
+    /// They are removed.
+    Lost,
+}
+
+/// The worst state among some partitions.
+async fn quorum_of(job: &ReplicaJob, partitions: &[&PartitionRecord]) -> Result<Quorum> {
+    let cx = job.service.background_context(CATALOG_TIMEOUT);
+    let nodes = job.service.records(&cx).all_nodes().await?;
+    let is_removed = |id| nodes.iter().any(|it| it.id == id && it.state == NodeState::Removed);
+    let skipped = job.skipped.lock().clone();
+    let is_down = |id| is_removed(id) || skipped.contains(&id) || job.status.is_silent(id);
+    Ok(if partitions.iter().any(|it| it.has_lost_its_quorum(is_removed)) {
+        Quorum::Lost
+    } else if partitions.iter().any(|it| it.has_lost_its_quorum(is_down)) {
+        Quorum::Down
+    } else {
+        Quorum::Up
+    })
 }
 
 /// Deletes each remnant whose changes have expired, once its triggers have no abandoned batch.

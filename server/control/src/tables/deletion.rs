@@ -3,10 +3,12 @@
 use futures::future::BoxFuture;
 use stator_catalog::calls::{self, table_key};
 use stator_catalog::records::TableRecord;
+use stator_catalog::truncation::as_deletion;
 use stator_model::api::{DeleteTable, DescribeTable};
 use stator_model::error::ErrorCode;
 use stator_model::schema::{ReplicaStatus, TableDescription, TableStatus};
 use stator_model::{AttributeValue, Error, Result};
+use stator_server_base::formats::WITH_CALL_IDS;
 use stator_server_data::context::CallContext;
 use stator_server_data::serve::records::{AppliedBy, answer_lost};
 
@@ -63,7 +65,11 @@ impl TableOperations {
             // Count first: the controller removes the replicas as soon as the record changes.
             counted = Some(self.describe_with_counts(&record).await);
         }
-        let record = self.mark_deleted(record, once_deleted, cx).await?;
+        let ends_truncations = self.catalog.written_format() >= WITH_CALL_IDS;
+        let mark = |it: &TableRecord| {
+            as_deletion(it).filter(|_| ends_truncations).map_or_else(|| once_deleted(it), Ok)
+        };
+        let record = self.mark_deleted(record, mark, cx).await?;
         self.catalog.tables.remove(&record.name);
         let TableDescription { status, replicas, .. } = record.describe();
         let table = match counted {
@@ -78,7 +84,7 @@ impl TableOperations {
     pub(super) async fn mark_deleted(
         &self,
         mut record: TableRecord,
-        mark: fn(&TableRecord) -> Result<TableRecord>,
+        mark: impl Fn(&TableRecord) -> Result<TableRecord>,
         cx: &CallContext,
     ) -> Result<TableRecord> {
         let records = self.service.records.client_in_call(cx);

@@ -17,7 +17,7 @@ use crate::jobs;
 use crate::status::abandoned::{AbandonedBatches, source_key};
 use crate::status::triggers::{combined, leaders, missed_ms};
 
-/// How long a deletion waits for the format of remnants.
+/// How long a deletion or a truncation waits for a format.
 const FORMAT_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn deleting(remnant: &TableRecord) -> Result<TableRecord> {
@@ -40,14 +40,19 @@ impl TableOperations {
         has_readers && table.is_table() && settings.filling.is_none()
     }
 
-    /// Waits briefly for the format of remnants, if deleting this table would leave one. A new
-    /// cluster takes a moment to reach it, and an embedded database raises it only on demand.
+    /// Waits briefly for the format of remnants, if deleting this table would leave one.
     pub(super) async fn await_remnant_format(&self, table: &TableRecord, cx: &CallContext) {
-        if self.catalog.written_format() < WITH_REMNANTS && self.leaves_remnant(table) {
-            let now_ns = self.clock.monotonic_ns();
-            let wait = cx.for_at_most(FORMAT_TIMEOUT.min(cx.left(now_ns) / 4), now_ns);
-            self.service.reaches_format(WITH_REMNANTS, &wait).await;
+        if self.leaves_remnant(table) {
+            self.await_format(WITH_REMNANTS, cx).await;
         }
+    }
+
+    /// Waits briefly for a format. A new cluster takes a moment to reach it, and an embedded
+    /// database raises it only on demand.
+    pub(super) async fn await_format(&self, format: u32, cx: &CallContext) {
+        let now_ns = self.clock.monotonic_ns();
+        let wait = cx.for_at_most(FORMAT_TIMEOUT.min(cx.left(now_ns) / 4), now_ns);
+        self.service.reaches_format(format, &wait).await;
     }
 
     /// The table with this name, or else the last deleted one that still has triggers. With a

@@ -7,6 +7,7 @@ use stator_catalog::{calls, truncation};
 use stator_model::Result;
 use stator_model::api::{TruncateTable, TruncateTableAnswer};
 use stator_model::schema::TableStatus;
+use stator_server_base::formats::{WITH_CALL_IDS, WITH_REMNANTS};
 use stator_server_data::context::CallContext;
 
 use super::{ATTEMPTS, TableOperations, busy, check_cluster_limit};
@@ -70,7 +71,8 @@ impl TableOperations {
             }
             truncation::check(&table, self.is_for_tests)?;
             if !self.is_for_tests {
-                Box::pin(self.await_remnant_format(&table, cx)).await;
+                // An older format would lose the tokens, and a disabled stream.
+                Box::pin(self.await_format(WITH_CALL_IDS.max(WITH_REMNANTS), cx)).await;
             }
             if let Some(wanted) = partitions {
                 let all = self.service.read_tables(cx, TableMirror::partition_count).await?;

@@ -16,7 +16,7 @@ use stator_catalog::settings::label;
 use stator_model::api::{DescribeTable, OperationKind, Request, Select, Tags};
 use stator_model::index::IndexKind;
 use stator_model::policy::{
-    CallFacts, Demand, Facts, Need, Parameters, Resource, Rules, TableFacts, Verdict,
+    Action, CallFacts, Demand, Facts, Need, Parameters, Resource, Rules, TableFacts, Verdict,
 };
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::policy::iam;
@@ -169,7 +169,7 @@ impl Permissions {
             let name = demand.need.resource.table_name().unwrap_or_default();
             let table = match tables.get(name) {
                 Some(table) => table.clone(),
-                None => self.find_table(name, cx).await?,
+                None => self.find_table(name, demand.need.action, cx).await?,
             };
             let record = table.as_ref().map(|it| &it.record);
             let deleted = self.deleted_owner(demand, record, cx).await?;
@@ -195,18 +195,25 @@ impl Permissions {
     }
 
     /// Also finds a table that accepts no requests for items, because its policy applies.
-    async fn find_table(&self, name: &str, cx: &CallContext) -> Result<Option<Arc<Table>>> {
+    async fn find_table(
+        &self,
+        name: &str,
+        action: Action,
+        cx: &CallContext,
+    ) -> Result<Option<Arc<Table>>> {
         let describe = DescribeTable { table_name: name.to_owned() };
         if describe.validate().is_err() {
             return Ok(None);
         }
-        match self.service.records.table(name, cx).await {
-            Err(error) if error.kind() == ErrorKind::ResourceNotFound => {
-                let record = self.service.table_record(name, cx).await?;
-                Ok(record.map(|record| Arc::new(Table::new(record))))
+        // The cached lookup waits for the end of a truncation.
+        if !action.needs_only_record() {
+            match self.service.records.table(name, cx).await {
+                Err(error) if error.kind() == ErrorKind::ResourceNotFound => {}
+                found => return found.map(Some),
             }
-            found => found.map(Some),
         }
+        let record = self.service.table_record(name, cx).await?;
+        Ok(record.map(|record| Arc::new(Table::new(record))))
     }
 
     /// Decides about one demand. `table` is `None` if it does not exist.

@@ -87,7 +87,7 @@ impl Service {
         Box::pin(async move {
             let locate = || std::future::ready(Ok(Located::at(table.clone(), index, ())));
             let (reply, _) = self.route_call(locate, &call, cx).await?;
-            reply.ok_or_else(|| unavailable("the partition has split"))
+            reply.ok_or_else(|| unavailable("the partition has split, or is sealed"))
         })
     }
 

@@ -190,7 +190,8 @@ impl PartitionEvaluator {
 
     fn inherit_calls(&mut self, page: CallPage, draft: &mut Draft) {
         let CallPage { gap_until_ms, wall_ms, writes, tokens, .. } = page;
-        self.extend_gap(CallGap { losses: 0, until_ms: gap_until_ms }, draft);
+        // This also gives the draft an entry for the writes.
+        self.push_summary(self.with_gap(CallGap { losses: 0, until_ms: gap_until_ms }), draft);
         let from_ms = self.fences_from_ms(draft);
         for token in tokens {
             if self.spec.owns(token.hash) {
@@ -208,21 +209,24 @@ impl PartitionEvaluator {
 
     fn forget_calls(&mut self, keys: &[Bytes], gap: CallGap, draft: &mut Draft) {
         // The gap comes first, because some engines show a part of a batch.
-        self.extend_gap(gap, draft);
+        let summary = self.with_gap(gap);
+        if summary != self.state.transactions {
+            self.push_summary(summary, draft);
+        }
         let range = self.spec.ranges().calls;
         for key in keys.iter().filter(|key| range.contains(key)) {
             self.push_record(key, None::<&CallRecord>, draft);
         }
     }
 
-    /// Always writes, so the draft has an entry afterwards.
-    fn extend_gap(&mut self, gap: CallGap, draft: &mut Draft) {
+    /// The summary with a gap that includes this one.
+    fn with_gap(&self, gap: CallGap) -> Summary {
         let old = self.state.transactions;
         let call_gap = CallGap {
             losses: old.call_gap.losses.max(gap.losses),
             until_ms: old.call_gap.until_ms.max(gap.until_ms),
         };
-        self.push_summary(Summary { call_gap, ..old }, draft);
+        Summary { call_gap, ..old }
     }
 
     pub(super) fn push_summary(&mut self, transactions: Summary, draft: &mut Draft) {
